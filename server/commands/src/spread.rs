@@ -71,6 +71,8 @@ type KeyTest<'a> = &'a dyn Fn(&[u8]) -> bool;
 pub struct KeyQuery {
     /// Refuses the command if it would show the value of a key that its user may not read.
     pub check_keys: fn(&View<'_>, Words<'_>, may_read: KeyTest<'_>) -> CommandResult,
+    /// The keys that its read snapshot needs. Empty for invalid arguments, which the handler reports.
+    pub keys: fn(&View<'_>, Words<'_>) -> CommandResult<Vec<Vec<u8>>>,
     /// The command that each Region runs. Its reply in RESP2 is an array of *rows*: keys, or arrays that begin with a key.
     pub part: for<'a> fn(Words<'a>) -> CommandResult<Vec<&'a [u8]>>,
     /// Writes the reply, given the encoded rows of all Regions in the order of their keys.

@@ -23,7 +23,7 @@ impl<'a> Value<'a> {
         self.0.pages(self.1).expect("the type is checked")
     }
 
-    /// [`ReadContext::defers`] for as much work as replying with `elements` small elements. A cold value has no read snapshot.
+    /// [`ReadContext::defers`] for as much work as replying with `elements` small elements. A cold value is read under the lock.
     pub(crate) fn defers(&self, ctx: &ReadContext<'_>, elements: u64) -> bool {
         !self.pages().is_cold() && ctx.defers(elements)
     }

@@ -233,6 +233,33 @@ impl Cluster {
         ran.unwrap() == Ran::TakesLong
     }
 
+    /// From now on, commands leave their changes unsaved. The keys that are on disk stay there.
+    pub(crate) fn stop_reopening(&mut self) {
+        self.mode = Mode::Direct;
+    }
+
+    /// Takes the read snapshot of a query by label. Returns a function that runs the query on it.
+    pub(crate) fn snapshot<'a>(&self, args: &'a [&'a [u8]]) -> impl Fn() -> Frame + use<'a> {
+        let (call, db, now_ms) = (Call::of(args).unwrap(), DbIndex(0), self.now_ms);
+        let mut dataset = self.leader.dataset.write();
+        let keys = (call.command.traits.query.unwrap().keys)(&dataset.view(db, now_ms), args);
+        let keys = std::collections::BTreeSet::from_iter(keys.unwrap());
+        let keys = Vec::from_iter(keys.iter().map(Vec::as_slice));
+        let snapshot = dataset.read_snapshot_with_pages(db, &[], &keys);
+        let mut snapshot = snapshot.unwrap().expect("it needs no load");
+        snapshot.index_labels();
+        move || {
+            let (view, mut out) = (snapshot.dataset().view(db, now_ms), BytesMut::new());
+            let (effects, mut writer) = (
+                &mut ReadEffects::default(),
+                Writer::new(&mut out, protocol(2)),
+            );
+            let ran = call.read(view, 0, ClockSkew::default(), effects, &mut writer);
+            assert_eq!(ran.unwrap(), Ran::Answered);
+            only_frame(&out)
+        }
+    }
+
     /// If the command's probe says that it would change nothing: the answer that it tells, and the digest of the state.
     fn probe(&self, command: &DataCommand, args: &[&[u8]]) -> Option<(Bytes, u64)> {
         let probe = command.traits.probe.filter(|probe| probe.is_for(args))?;

@@ -161,6 +161,79 @@ fn a_range_with_many_empty_buckets_leaves_the_lock() {
     }
 }
 
+#[test]
+fn a_query_by_label_leaves_the_lock_if_its_series_are_long_together() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = &mut Cluster::new(Mode::Direct, dir.path());
+    cluster.allow_work(1000);
+    for n in 0..20 {
+        say(
+            cluster,
+            &format!("TS.CREATE t{n} CHUNK_SIZE 48 LABELS all yes number {n}"),
+        );
+        add_all(cluster, &format!("t{n}"), (0..500).map(|time| (time, 1.0)));
+    }
+    for (command, is_long) in [
+        ("TS.MRANGE - + FILTER all=yes", true),
+        (
+            "TS.MREVRANGE - + AGGREGATION avg 100 FILTER all=yes GROUPBY all REDUCE sum",
+            true,
+        ),
+        ("TS.MRANGE - + FILTER number=1", false),
+        ("TS.MGET FILTER all=yes", false),
+        ("TS.QUERYINDEX all=yes", false),
+    ] {
+        let args = Vec::from_iter(command.split(' ').map(str::as_bytes));
+        assert_eq!(cluster.takes_long(&args), is_long, "{command}");
+    }
+}
+
+#[test]
+fn a_read_snapshot_of_a_query_keeps_its_series_wherever_they_are_stored() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = &mut Cluster::new(Mode::Reopened, dir.path());
+    let fill = |cluster: &mut Cluster, key: &str| {
+        say(
+            cluster,
+            &format!("TS.CREATE {key} CHUNK_SIZE 48 LABELS all yes"),
+        );
+        add_all(cluster, key, (0..300).map(|time| (2 * time, time as f64)));
+    };
+    for key in ["saved", "changed", "deleted", "expired"] {
+        fill(cluster, key);
+    }
+    for command in [
+        "TS.CREATE source",
+        "TS.CREATE sums LABELS all yes",
+        "TS.CREATERULE source sums AGGREGATION sum 10",
+        "TS.MADD source 1 1 source 11 2",
+        "PEXPIRE expired 1",
+    ] {
+        assert!(!say(cluster, command).is_error(), "{command}");
+    }
+    cluster.stop_reopening();
+    cluster.now_ms += 2;
+    fill(cluster, "resident");
+    for command in [
+        "TS.ADD changed 7 7",
+        "TS.DEL changed 100 200",
+        "DEL deleted",
+        "COPY saved copy",
+    ] {
+        assert!(!say(cluster, command).is_error(), "{command}");
+    }
+    let query = "TS.MRANGE - + LATEST WITHLABELS FILTER all=yes";
+    let args = Vec::from_iter(query.split(' ').map(str::as_bytes));
+    let (on_snapshot, expected) = (cluster.snapshot(&args), say(cluster, query));
+    assert_eq!(expected.as_slice().map(<[Frame]>::len), Some(5));
+    for key in ["saved", "changed", "resident", "copy"] {
+        say(cluster, &format!("TS.DEL {key} 0 300"));
+    }
+    say(cluster, "TS.ADD source 12 5");
+    assert_ne!(say(cluster, query), expected);
+    assert_eq!(on_snapshot(), expected);
+}
+
 /// Decodes a value of an RDB file, and imports it as `t`. Returns the number of steps.
 fn import(cluster: &mut Cluster, encoded: &[u8]) -> Option<usize> {
     let (format, mut value, mut steps) =

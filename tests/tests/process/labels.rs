@@ -254,3 +254,31 @@ fn a_cache_on_disk_evicts_series_for_their_labels() {
             .then_some(())
     });
 }
+
+/// Each query needs most of `command-max-memory`, so they take turns. The others wait, and then run on a new read snapshot.
+#[test]
+fn long_queries_that_share_the_memory_are_all_answered() {
+    let (server, _dir) = start(&["--command-max-memory", "16mb", "--regions-per-node", "2"]);
+    let client = &mut server.client();
+    let add = |n| format!("TS.ADD s{n} 0 1 LABELS kind wide;TS.ADD s{n} 999 1;");
+    frames(client, &(String::from_iter((0..60).map(add)) + "PING"));
+    let query = "TS.MRANGE - + AGGREGATION sum 1 EMPTY FILTER kind=wide GROUPBY kind REDUCE sum";
+    let mut clients = [(); 3].map(|()| server.client());
+    for client in &mut clients {
+        client
+            .send(format!("{query}\r\n").as_bytes())
+            .expect("sent");
+    }
+    let replies = clients.map(|mut it| it.reply().expect("a reply"));
+    // A transaction that writes runs under the lock.
+    let locked = frames(client, &format!("MULTI;SET k v;{query};EXEC")).pop();
+    let expected = locked.as_ref().and_then(Frame::as_slice).expect("an array")[1].clone();
+    assert!(show(&expected).contains("999"));
+    assert!(replies.iter().all(|it| *it == expected));
+    assert_eq!(
+        frames(client, &format!("SET k v;{query};DEL k"))[1],
+        expected
+    );
+    shard(client, "ON", "balanced");
+    assert_eq!(frames(client, query)[0], expected);
+}

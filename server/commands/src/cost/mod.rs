@@ -53,6 +53,13 @@ pub enum Cost {
     Grows,
     /// The function computes the cost.
     Of(CostFn),
+    /// It decodes compressed data, so its reply can be many times larger than its values.
+    Decodes {
+        /// Computes the cost.
+        fuel: CostFn,
+        /// Estimates the memory of the reply, which a long read reserves. No entry depends on it.
+        reply_bytes: CostFn,
+    },
 }
 
 /// Fuel for finding an entry in a node of a stream.
@@ -129,7 +136,7 @@ impl DataCommand {
         let visited = match (self.traits.cost, first) {
             (Cost::Fixed(fuel), _) => Ok(fuel),
             (Cost::EachArgument(fuel), _) => Ok(fuel * (args.len() as u64 - 1)),
-            (Cost::Of(cost), _) => cost(&view, args),
+            (Cost::Of(cost) | Cost::Decodes { fuel: cost, .. }, _) => cost(&view, args),
             (Cost::Combines(work), _) => {
                 let keys = self.sources(args).filter_map(|at| args.get(at).copied());
                 visits::combination(&view, work, keys)

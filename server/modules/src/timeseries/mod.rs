@@ -40,6 +40,10 @@ use crate::value::{self, Value};
 
 const KIND: Kind = Kind::TimeSeries;
 const SERIES: Group = Group::Paged(KIND);
+const RANGE_COST: Cost = Cost::Decodes {
+    fuel: query::range_cost,
+    reply_bytes: query::range_memory,
+};
 
 pub(crate) static COMMANDS: &[DataCommand] = &[
     DataCommand::write(docs::CREATE, -2, SERIES, &[INSERT], write::create)
@@ -109,10 +113,10 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
     .fast(),
     DataCommand::read(docs::RANGE, -4, SERIES, &[READ], query::range)
         .follows_links_if(has_latest)
-        .cost(Cost::Of(query::range_cost)),
+        .cost(RANGE_COST),
     DataCommand::read(docs::REVRANGE, -4, SERIES, &[READ], query::range)
         .follows_links_if(has_latest)
-        .cost(Cost::Of(query::range_cost)),
+        .cost(RANGE_COST),
     DataCommand::read(docs::GET, -2, SERIES, &[READ], query::get)
         .follows_links_if(has_latest)
         .fast(),

@@ -223,6 +223,12 @@ impl LongFinder {
         batch: &BatchBuilder,
         next: Call<'_>,
     ) -> BatchBoundary {
+        // The cost of a query by label does not depend on the size of any one key.
+        if (batch.properties.writes && next.uses_index())
+            || (batch.properties.uses_index && next.writes())
+        {
+            return BatchBoundary::Before;
+        }
         if !self.is_on || !(batch.properties.writes || next.writes()) {
             return BatchBoundary::Later;
         }

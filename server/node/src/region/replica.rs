@@ -19,6 +19,8 @@ pub struct Turns {
     pub(super) load: Mutex<()>,
     pub(super) prefetches: Semaphore,
     pub(super) long_reads: Arc<Semaphore>,
+    /// Held by the first of the long reads that wait for memory.
+    pub(super) reply_memory: Mutex<()>,
     pub(super) searches: Arc<Semaphore>,
     pub(super) long_writes: long_writes::LongWrites,
 }
@@ -29,6 +31,7 @@ impl Default for Turns {
             load: Mutex::default(),
             prefetches: Semaphore::new(prefetch::AT_ONCE),
             long_reads: Arc::new(Semaphore::new(long_reads::AT_ONCE)),
+            reply_memory: Mutex::default(),
             searches: Arc::new(Semaphore::new(searches::AT_ONCE)),
             long_writes: Default::default(),
         }

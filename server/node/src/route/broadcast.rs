@@ -2,6 +2,7 @@
 //!
 //! With `cluster-enabled` the reads cover this node's [share](super::share).
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use base::session::Reads;
@@ -10,7 +11,7 @@ use commands::budget::Budget;
 use commands::error::CommandError;
 use commands::scan;
 use commands::spread::Cover;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use machine::Call;
 use resp::{Protocol, Writer};
 use storage::dataset::{first_cursor, slot_of, slot_of_cursor};
@@ -25,6 +26,9 @@ use super::share::{ALL_SLOTS, regions_with_slots};
 use super::{Regions, RouteResult, replies};
 use crate::region::batch::{CommandBatch, first_command, response_of};
 use crate::region::failure::Failure;
+
+/// The parts of a query are merged on another thread if they have more bytes than this.
+const QUICK_BYTES: usize = 64 << 10;
 
 /// Why a command has no proper reply.
 enum BroadcastError {
@@ -44,6 +48,13 @@ impl From<CommandError> for BroadcastError {
         let mut reply = BytesMut::new();
         Writer::new(&mut reply, Protocol::Resp2).error(&error.to_string());
         Self::Error(reply.freeze())
+    }
+}
+
+fn respond(outcome: Result<Bytes, BroadcastError>) -> RouteResult {
+    match outcome {
+        Ok(reply) | Err(BroadcastError::Error(reply)) => Ok(response_of(reply)),
+        Err(BroadcastError::Failed(failure)) => Err(failure),
     }
 }
 
@@ -81,7 +92,7 @@ impl Regions {
         let out = &mut Writer::new(&mut reply, machine::protocol(batch.request.protocol));
         let outcome = match cover {
             Cover::Keys => broadcast.keys(out).await,
-            Cover::Query => broadcast.query(out).await,
+            Cover::Query => return respond(broadcast.query().await),
             Cover::Scan => broadcast.scan(out).await,
             Cover::Size => broadcast
                 .sizes()
@@ -91,11 +102,7 @@ impl Regions {
             Cover::Flush => return self.flush_with_indexes(batch).await.map(response_of),
             Cover::Search => return Box::pin(self.search(batch, reads)).await,
         };
-        match outcome {
-            Ok(()) => Ok(response_of(reply.freeze())),
-            Err(BroadcastError::Error(error)) => Ok(response_of(error)),
-            Err(BroadcastError::Failed(failure)) => Err(failure),
-        }
+        respond(outcome.map(|()| reply.freeze()))
     }
 
     pub(super) async fn flush(&self, mut flush: Flush<'_>) -> Bytes {
@@ -133,19 +140,29 @@ impl Broadcast<'_> {
     }
 
     /// Asks the Regions side by side, and again for the slots that have moved meanwhile.
-    async fn query(&mut self, out: &mut Writer<'_>) -> Result<(), BroadcastError> {
+    async fn query(&mut self) -> Result<Bytes, BroadcastError> {
         let args = first_command(&self.batch.request.commands);
         let query = Call::find(&args).and_then(|call| call.command.traits.query);
         let query = query.expect("the row sets both columns");
         let mut batch = self.batch.only(&(query.part)(&args)?);
         batch.request.protocol = 2;
-        let mut found = Vec::new();
+        let budget = Budget::new(self.regions.root.memory().limits().command_max_bytes);
+        let (mut found, bytes) = (Vec::new(), Cell::new(0));
         loop {
             let parts = by_region(&self.retry.owners, &self.left);
-            let ask = |(region, slots): (&RegionId, _)| self.ask(part(&batch, *region, slots));
-            let answers = join_all(parts.iter().map(ask)).await;
+            let ask = async |part: CommandBatch| {
+                let reply = self.ask(part).await?;
+                // Checked at each part, so that a query that is too large does not collect all of them first.
+                bytes.set(bytes.get() + reply.as_ref().map_or(0, Bytes::len));
+                budget.check(bytes.get())?;
+                Ok::<_, BroadcastError>(reply)
+            };
+            let asked = parts
+                .iter()
+                .map(|(region, slots)| ask(part(&batch, *region, slots)));
+            let answers = try_join_all(asked).await?;
             for (slots, answer) in parts.into_values().zip(answers) {
-                if let Some(reply) = answer? {
+                if let Some(reply) = answer {
                     self.left = self.left.without(&slots);
                     found.push((slots, reply));
                 }
@@ -155,14 +172,24 @@ impl Broadcast<'_> {
             }
             self.regions.wait_for_slots(&mut self.retry).await?;
         }
-        let budget = Budget::new(self.regions.root.memory().limits().command_max_bytes);
-        budget.check(found.iter().map(|(_, reply)| reply.len()).sum())?;
-        let mut rows = Vec::new();
-        for (slots, reply) in &found {
-            rows.extend(keys_among(reply, slots));
+        let request = self.batch.request.clone();
+        let reservation = self.regions.root.reserve_reply(bytes.get()).await;
+        let merge = move || -> Result<Bytes, BroadcastError> {
+            let (_reservation, mut rows, mut reply) = (reservation, Vec::new(), BytesMut::new());
+            for (slots, reply) in &found {
+                rows.extend(keys_among(reply, slots));
+            }
+            rows.sort_by_key(|row| key_of(row));
+            let out = &mut Writer::new(&mut reply, machine::protocol(request.protocol));
+            (query.merge)(&first_command(&request.commands), &rows, budget, out)?;
+            Ok(reply.freeze())
+        };
+        match bytes.get() > QUICK_BYTES {
+            true => tokio::task::spawn_blocking(merge)
+                .await
+                .map_err(|_| Failure::from(raftstore::Error::Stopped))?,
+            false => merge(),
         }
-        rows.sort_by_key(|row| key_of(row));
-        Ok((query.merge)(&args, &rows, budget, out)?)
     }
 
     /// Scans the slot ranges in order, so a cursor means the same whichever Regions have the slots.

@@ -24,6 +24,8 @@ pub struct StoreMemory {
     used_disk: Sum,
     indexes: Sum,
     headroom: Sum,
+    replies: Sum,
+    unindexed: Sum,
 }
 
 /// One data set's share of the node's memory.
@@ -36,6 +38,8 @@ pub(super) struct MemoryShare {
     /// The last reported memory of the search indexes and labels.
     pub(super) indexes: SumShare,
     headroom: Sum,
+    replies: Sum,
+    unindexed: Sum,
 }
 
 impl MemoryShare {
@@ -46,6 +50,8 @@ impl MemoryShare {
             used_disk: self.used_disk.sum().share(),
             indexes: self.indexes.sum().share(),
             headroom: self.headroom.clone(),
+            replies: self.replies.clone(),
+            unindexed: self.unindexed.clone(),
         }
     }
 }
@@ -75,6 +81,16 @@ impl Capacity {
     /// An empty reservation. After raising it, the caller runs [`Dataset::drop_cold`], or waits for the next slice of upkeep.
     pub fn headroom(&self) -> Headroom {
         Headroom(self.share.headroom.share())
+    }
+
+    /// An empty share of the memory that the node's long reads are using for their replies.
+    pub fn reply_reservation(&self) -> SumShare {
+        self.share.replies.share()
+    }
+
+    /// An empty share of the memory that admitted writes may still add to the node's indexes.
+    pub fn index_reservation(&self) -> SumShare {
+        self.share.unindexed.share()
     }
 
     /// The limit of the process's memory, or 0 for no limit. A cache in memory returns 0: its limit counts only its data, as in Redis.
@@ -108,6 +124,8 @@ impl Dataset {
             used_disk: store.used_disk.share(),
             indexes: store.indexes.share(),
             headroom: store.headroom.clone(),
+            replies: store.replies.clone(),
+            unindexed: store.unindexed.clone(),
         };
         self.report_memory();
     }
@@ -199,6 +217,15 @@ impl Dataset {
     pub fn are_indexes_half_full(&self) -> bool {
         let (bytes, limit) = self.index_memory();
         !self.capacity.is_memory_cache() && bytes > limit / 4
+    }
+
+    /// The memory that admitted writes may add to the indexes. It ends halfway between [`IndexRoom::Scarce`] and [`IndexRoom::None`].
+    pub fn free_index_bytes(&self) -> u64 {
+        let (bytes, limit) = self.index_memory();
+        match self.capacity.is_memory_cache() {
+            true => u64::MAX,
+            false => (limit / 16 * 9).saturating_sub(bytes),
+        }
     }
 
     /// Indexes cannot be dropped from memory as keys can. In a cache, eviction keeps them small.

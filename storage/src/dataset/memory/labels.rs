@@ -35,8 +35,9 @@ const SET_BYTES: usize = 150;
 /// A database, some of its keys, and the mean memory of one in the index.
 type Sample = (DbIndex, Vec<Box<[u8]>>, u64);
 
+/// A key with its labels.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct LabelledKey {
+pub(crate) struct LabelledKey {
     key: Box<[u8]>,
     labels: Box<[u8]>,
     at: Position,
@@ -99,25 +100,29 @@ impl LabelIndex {
         }
     }
 
-    fn find(&self, at: Position, key: &[u8]) -> Option<&Arc<LabelledKey>> {
+    pub(crate) fn find(&self, at: Position, key: &[u8]) -> Option<&Arc<LabelledKey>> {
         self.keys.find(table_hash(at), |it| *it.key == *key)
     }
 
     fn insert(&mut self, at: Position, key: &[u8], kind: u8, labels: &[u8]) {
         let (key, labels) = (key.into(), labels.into());
-        let new = Arc::new(LabelledKey {
+        self.add(Arc::new(LabelledKey {
             key,
             labels,
             at,
             kind,
-        });
+        }));
+    }
+
+    /// Adds a key that the index does not have.
+    pub(crate) fn add(&mut self, new: Arc<LabelledKey>) {
         self.bytes += new.bytes();
         new.each_hash(&mut |hash| {
             self.bytes += MEMBER_BYTES;
             self.sets.entry(hash).or_default().insert(Arc::clone(&new));
         });
         self.keys
-            .insert_unique(table_hash(at), new, |it| table_hash(it.at));
+            .insert_unique(table_hash(new.at), new, |it| table_hash(it.at));
     }
 
     #[inline(never)]

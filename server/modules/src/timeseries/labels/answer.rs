@@ -16,7 +16,7 @@ use crate::timeseries::store::Labels;
 
 /// The memory of a group, and of each of its times.
 const GROUP_BYTES: usize = 1024;
-const TIME_BYTES: usize = 2 * size_of::<(u64, Accumulator)>();
+pub(super) const TIME_BYTES: usize = 2 * size_of::<(u64, Accumulator)>();
 
 /// The rows of one series: from its chunks, or from a Region's reply.
 pub(super) trait RowSource {

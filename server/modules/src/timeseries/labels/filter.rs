@@ -122,8 +122,8 @@ impl<'a> Filter<'a> {
         fuel
     }
 
-    /// The keys of the series that match, in order.
-    pub(super) fn keys<'v>(&self, view: &View<'v>) -> CommandResult<Vec<&'v [u8]>> {
+    /// The keys that match according to the index, in order. Reads no key, so some may have expired.
+    pub(super) fn matches<'v>(&self, view: &View<'v>) -> CommandResult<Vec<&'v [u8]>> {
         Budget::of(view).check_work(self.work(view), 1)?;
         let mut keys = Vec::new();
         self.each_candidate(view, &mut |key, labels| {
@@ -131,13 +131,26 @@ impl<'a> Filter<'a> {
                 keys.push(key);
             }
         });
-        if view.expires_len() > 0 {
-            let unseen = view.again(view.db());
-            for key in std::mem::take(&mut keys) {
-                keys.extend(unseen.exists(key)?.then_some(key));
-            }
-            unseen.forget_lookups();
-        }
         Ok(distinct(keys))
     }
+
+    /// The keys of the series that match, in order.
+    pub(super) fn keys<'v>(&self, view: &View<'v>) -> CommandResult<Vec<&'v [u8]>> {
+        unexpired(view, self.matches(view)?)
+    }
+}
+
+/// Removes the expired keys from a list.
+pub(super) fn unexpired<'k>(
+    view: &View<'_>,
+    mut keys: Vec<&'k [u8]>,
+) -> CommandResult<Vec<&'k [u8]>> {
+    if view.expires_len() > 0 {
+        let unseen = view.again(view.db());
+        for key in std::mem::take(&mut keys) {
+            keys.extend(unseen.exists(key)?.then_some(key));
+        }
+        unseen.forget_lookups();
+    }
+    Ok(keys)
 }

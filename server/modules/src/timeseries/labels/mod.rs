@@ -2,6 +2,8 @@
 //!
 //! The data set keeps the index. In a sharded cluster each Region answers for its series, and the client's node forms the groups.
 //!
+//! A long query runs on a read snapshot of the series that match, like any other long read.
+//!
 //! | module | what it holds |
 //! |---|---|
 //! | `filter`, `options` | which series a command asks for, and what of them |
@@ -27,8 +29,9 @@ use commands::spread::KeyQuery;
 use resp::Writer;
 use storage::dataset::{View, slot_of};
 
-use self::answer::Answer;
+use self::answer::{Answer, TIME_BYTES};
 use self::options::{Query, Wanted};
+use super::query::elements;
 use super::query::rows::Rows;
 use super::store::Series;
 use super::{KIND, MAX_TIME, SERIES, Sample, links};
@@ -43,9 +46,13 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
 
 const fn row(doc: &'static Doc, arity: i32) -> DataCommand {
     DataCommand::read(doc, arity, SERIES, &[], run)
-        .cost(Cost::Of(cost))
+        .cost(Cost::Decodes {
+            fuel: cost,
+            reply_bytes: memory,
+        })
         .query(&KeyQuery {
             check_keys,
+            keys: snapshot_keys,
             part: merge::part,
             merge: merge::merge,
         })
@@ -55,14 +62,22 @@ const fn row(doc: &'static Doc, arity: i32) -> DataCommand {
 const FUEL_OF_SERIES: u64 = 100;
 const FUEL_OF_GROUPING: u64 = 10;
 
+/// Reading the record of a cold series takes as long as replying with this many small elements.
+const ELEMENTS_OF_COLD_SERIES: u64 = 100;
+
 /// No query of series with fewer samples in all exceeds the limit on work.
 const MANY_SAMPLES: u64 = 20_000_000;
 
 fn run(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let (view, query, budget) = (&ctx.view, Query::parse(args.all())?, Budget::of(&ctx.view));
+    let matches = query.filter.matches(view)?;
+    let mut visited = lookup_work(ctx, &query, &matches);
+    if ctx.defers(visited) {
+        return Ok(());
+    }
     let mut answer = Answer::new(&query, budget, out);
     let (mut samples, mut work) = (0, 0);
-    for key in query.filter.keys(view)? {
+    for key in filter::unexpired(view, matches)? {
         if query.wanted == Wanted::Keys {
             answer.key(key)?;
             continue;
@@ -79,6 +94,12 @@ fn run(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comm
             answer.last(key, series.labels(), latest.or(series.header.last()))?;
             continue;
         }
+        if ctx.may_defer {
+            visited = visited.saturating_add(elements(&query.range, &series)?);
+            if ctx.defers(visited) {
+                return Ok(());
+            }
+        }
         samples += series.header.count;
         if samples > MANY_SAMPLES {
             work += query.range.work(&series, u32::MAX.into())?;
@@ -91,6 +112,49 @@ fn run(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comm
         )?;
     }
     answer.finish()
+}
+
+/// The work of looking up the series, in small elements of a reply. A read snapshot does not speed up a query that reads only the index.
+fn lookup_work(ctx: &ReadContext<'_>, query: &Query<'_>, keys: &[&[u8]]) -> u64 {
+    if !ctx.may_defer || (query.wanted == Wanted::Keys && ctx.view.expires_len() == 0) {
+        return 0;
+    }
+    let cold = keys.iter().filter(|key| ctx.view.is_cold(key)).count();
+    keys.len() as u64 + cold as u64 * ELEMENTS_OF_COLD_SERIES
+}
+
+/// The series that match, and for LATEST their sources.
+fn snapshot_keys(view: &View<'_>, args: &[&[u8]]) -> CommandResult<Vec<Vec<u8>>> {
+    let (Ok(query), mut keys) = (Query::parse(args), Vec::new()) else {
+        return Ok(Vec::new());
+    };
+    for key in query.filter.matches(view)? {
+        keys.push(key.to_vec());
+        if query.range.latest {
+            let links = links::inspect(view, key, |series| series.links())?.transpose()?;
+            keys.extend(links.and_then(|it| it.source));
+        }
+    }
+    Ok(keys)
+}
+
+/// About the most memory of the rows of a reply, and of its groups. Keys and labels are no larger than they are in the index.
+fn memory(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let query = Query::parse(args)?;
+    if query.wanted != Wanted::Range {
+        return Ok(0);
+    }
+    let grouping_bytes = query.grouping.as_ref().map_or(0, |_| TIME_BYTES as u64);
+    let row_bytes = query.range.row_bytes() + grouping_bytes;
+    let (enough, mut rows) = (Budget::of(view).bytes() as u64 / row_bytes, 0_u64);
+    for key in query.filter.matches(view)? {
+        let more = links::inspect(view, key, |series| query.range.most_rows(series, enough))?;
+        rows = rows.saturating_add(more.transpose()?.unwrap_or(0));
+        if rows >= enough {
+            break;
+        }
+    }
+    Ok(rows.saturating_mul(row_bytes))
 }
 
 /// [`links::latest`], unless another Region may have the source.

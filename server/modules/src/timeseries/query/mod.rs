@@ -38,13 +38,11 @@ pub(super) fn range(
     let value = lookup(&ctx.view, key)?;
     let (series, budget) = (Series::new(value.pages()), Budget::of(&ctx.view));
     let range = Range::parse(args, 2, Words(args).is(0, "TS.REVRANGE"))?;
-    if ctx.is_too_long(series.header.count) && !series.pages.is_cold() {
-        let each = range.aggregation.as_ref().map_or(1, |_| FUEL_OF_ELEMENT);
-        if value.defers(ctx, range.work(&series, LONG_FUEL)? / each) {
-            return Ok(());
-        }
-    }
-    if !series.pages.is_cold() && value.defers(ctx, range.filled_rows(&series)?) {
+    let work = match ctx.is_too_long(series.header.count) {
+        true => elements(&range, &series)?,
+        false => range.filled_rows(&series)?,
+    };
+    if ctx.defers(work) {
         return Ok(());
     }
     if series.header.count > MANY_SAMPLES {
@@ -55,6 +53,20 @@ pub(super) fn range(
         false => None,
     };
     reply::rows(Rows::new(series, &range, latest)?, range.count, budget, out)
+}
+
+/// The work of a range, in small elements of a reply. Counting stops once the read is long.
+pub(super) fn elements(range: &Range, series: &Series<'_>) -> storage::Result<u64> {
+    let each = range.aggregation.as_ref().map_or(1, |_| FUEL_OF_ELEMENT);
+    Ok((range.work(series, LONG_FUEL)? / each).max(range.filled_rows(series)?))
+}
+
+/// About the most memory of the reply to TS.RANGE or TS.REVRANGE.
+pub(super) fn range_memory(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let (value, range) = (peek(view, args[1])?, Range::parse(args, 2, false)?);
+    let enough = Budget::of(view).bytes() as u64 / range.row_bytes();
+    let rows = range.most_rows(&Series::new(value.pages()), enough)?;
+    Ok(rows.saturating_mul(range.row_bytes()))
 }
 
 pub(super) fn range_cost(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {

@@ -157,9 +157,33 @@ impl Range {
 
     /// About the rows of a range with EMPTY, which may be many even for two samples. 0 for any other range.
     pub(super) fn filled_rows(&self, series: &Series<'_>) -> Result<u64> {
-        let Some(aggregation) = self.aggregation.as_ref().filter(|it| it.with_empty) else {
-            return Ok(0);
+        match &self.aggregation {
+            Some(it) if it.with_empty => self.buckets(series, it.duration_ms),
+            _ => Ok(0),
+        }
+    }
+
+    /// About the most rows of the reply. Counting may stop at `enough`.
+    pub(crate) fn most_rows(&self, series: &Series<'_>, enough: u64) -> Result<u64> {
+        let rows = match &self.aggregation {
+            Some(it) if it.with_empty => self.buckets(series, it.duration_ms)?,
+            Some(it) => self
+                .buckets(series, it.duration_ms)?
+                .min(series.header.count),
+            None => self.work(series, enough)?.min(series.header.count),
         };
+        Ok(rows.min(self.count as u64))
+    }
+
+    /// The most bytes of one row of the reply.
+    pub(crate) fn row_bytes(&self) -> u64 {
+        /// A time or a value, with its framing.
+        const NUMBER_BYTES: u64 = 28;
+        NUMBER_BYTES * (1 + self.aggregators().len().max(1) as u64)
+    }
+
+    /// About how many buckets of the range lie between the first and the last sample.
+    fn buckets(&self, series: &Series<'_>, duration_ms: u64) -> Result<u64> {
         let ends = series
             .samples(0, MAX_TIME, false)?
             .next()?
@@ -169,7 +193,7 @@ impl Range {
                 .min(self.to)
                 .saturating_sub(first.time.max(self.from))
         });
-        Ok((span_ms / aggregation.duration_ms).min(self.count as u64))
+        Ok((span_ms / duration_ms).min(self.count as u64))
     }
 }
 
