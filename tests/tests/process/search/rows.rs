@@ -2,7 +2,7 @@
 
 use resp::Frame;
 
-use super::{call, create, expect, start};
+use super::{call, create, expect, fill, start};
 
 #[test]
 fn json_numbers_compute_as_numbers_in_all_dialects() {
@@ -106,6 +106,53 @@ fn a_cursor_ends_with_its_index() {
     );
     create(&mut client, "i SCHEMA n NUMERIC");
     expect(&mut client, &[(&read, "ERR Cursor not found")]);
+}
+
+#[test]
+fn a_new_index_of_the_same_name_inherits_no_cursors() {
+    let (_dir, _server, mut client) = start(
+        0,
+        &[
+            "--search-index-cursor-limit",
+            "1",
+            "--regions-per-node",
+            "2",
+        ],
+    );
+    let open = |client: &mut _| {
+        fill(client, 3);
+        let reply = call(client, "FT.AGGREGATE i * WITHCURSOR COUNT 1");
+        let id = reply.as_slice().and_then(|it| it[1].as_integer());
+        format!(
+            "FT.CURSOR READ i {}",
+            id.unwrap_or_else(|| panic!("{reply:?}"))
+        )
+    };
+    let mut read = open(&mut client);
+    for is_sharded in [false, true] {
+        if is_sharded {
+            crate::labels::shard(&mut client, "ON", "balanced");
+        }
+        // The cursor lasts, and counts under any name.
+        expect(
+            &mut client,
+            &[
+                ("FT.ALTER i SCHEMA ADD t TAG", "OK"),
+                ("FT.ALIASADD alias i", "OK"),
+                (
+                    "FT.AGGREGATE alias * WITHCURSOR COUNT 1",
+                    "SEARCH_LIMIT_OVER",
+                ),
+                (&read, "[[3"),
+            ],
+        );
+        for end in ["FLUSHALL", "FLUSHDB", "FT.DROPINDEX i", "FT.DROPINDEX i DD"] {
+            expect(&mut client, &[(end, "OK")]);
+            create(&mut client, "i PREFIX 1 d: SCHEMA n NUMERIC");
+            let old = std::mem::replace(&mut read, open(&mut client));
+            expect(&mut client, &[(&old, "ERR Cursor not found")]);
+        }
+    }
 }
 
 #[test]

@@ -4,35 +4,65 @@
 //! |---|---|
 //! | it was read to its end, or not for its `MAXIDLE` | ends |
 //! | its connection ends | stays: a pool reads it through any connection of the same user, to the same node |
-//! | its index is dropped | ends at its next read, once its node knows |
+//! | its index is dropped or flushed | ends. The node's next use of any cursor frees it |
+//! | its node installs a snapshot | ends too, because the node cannot tell whether the index is still the same |
 //! | its node stops | is lost, and FT.CURSOR says so |
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
-use commands::search::write_rows;
+use commands::search::access::ContentsLock;
+use commands::search::{contents, write_rows};
 use parking_lot::Mutex;
 use resp::Writer;
 use search::{Found, Row};
+use storage::dataset::{Dataset, SearchIndex};
+use storage::ids::{DB_COUNT, DbIndex};
 use storage::proto::command::Request;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
 
+use crate::region::Region;
 use crate::region::batch::first_command;
 
 /// The open cursors of a node, by id. All together may take `command-max-memory`.
 #[derive(Default)]
 pub(in crate::route) struct Cursors(Mutex<HashMap<u64, Cursor>>);
 
+/// Identifies an index of this node's Root. It lasts through FT.ALTER and SWAPDB, and differs from a later index of the same name.
+pub(super) struct IndexId {
+    name: Bytes,
+    contents: Weak<ContentsLock>,
+}
+
+impl IndexId {
+    pub(super) fn of(index: &SearchIndex) -> Self {
+        Self {
+            name: index.name.clone(),
+            contents: Arc::downgrade(&contents::of(index).contents),
+        }
+    }
+
+    fn is(&self, other: &Self) -> bool {
+        self.contents.ptr_eq(&other.contents)
+    }
+
+    fn exists(&self, root: &Dataset) -> bool {
+        let mut named = (0..DB_COUNT).filter_map(|db| root.indexes(DbIndex(db)).named(&self.name));
+        named.any(|it| Arc::as_ptr(&contents::of(it).contents) == self.contents.as_ptr())
+    }
+}
+
 struct Cursor {
-    /// The user, the database, and the name of the index.
+    /// The user, the database, and the name or alias by which the index was searched.
     owner: (Bytes, u32, Bytes),
+    index: IndexId,
     total: u64,
     rows: std::vec::IntoIter<Row>,
     bytes: usize,
@@ -80,26 +110,27 @@ fn owner(request: &Request, index: &[u8]) -> (Bytes, u32, Bytes) {
 }
 
 impl Cursors {
-    /// How many are open: of the index with this name, and in all.
-    pub(super) fn counts(&self, db: u32, index: &[u8]) -> (u64, u64) {
+    /// How many are open: of an index, and in all.
+    pub(super) fn counts(&self, index: Option<&IndexId>) -> (u64, u64) {
         let all = self.0.lock();
         let of_index = all
             .values()
-            .filter(|it| it.owner.1 == db && it.owner.2 == index);
+            .filter(|it| index.is_some_and(|index| it.index.is(index)));
         (of_index.count() as u64, all.len() as u64)
     }
 
-    /// Ends those of an index.
-    pub(super) fn end_all(&self, db: u32, index: &[u8]) {
-        self.0
-            .lock()
-            .retain(|_, it| it.owner.1 != db || it.owner.2 != index);
+    /// Ends those whose index is gone.
+    pub(super) fn end_orphans(&self, root: &Region) {
+        // Declared first, so that the rows are freed after the locks are released.
+        let mut ended = Vec::new();
+        let dataset = root.memory();
+        ended.extend(self.0.lock().extract_if(|_, it| !it.index.exists(&dataset)));
     }
 
     /// Writes the first page of the result of `request`, and keeps the rest.
     pub(super) fn open(
         self: &Arc<Self>,
-        request: &Request,
+        (request, index): (&Request, IndexId),
         found: Found,
         options: search::Cursor,
         max_bytes: usize,
@@ -110,6 +141,7 @@ impl Cursors {
         let id = (RandomState::new().hash_one(()) >> 12) + 1;
         let mut cursor = Cursor {
             owner: owner(request, first_command(&request.commands)[1]),
+            index,
             total: found.total,
             bytes: found.rows.iter().map(Row::bytes).sum(),
             rows: found.rows.into_iter(),
@@ -123,10 +155,7 @@ impl Cursors {
             return Ok(());
         }
         let mut all = self.0.lock();
-        let of_index = all
-            .values()
-            .filter(|it| (it.owner.1, &it.owner.2) == (cursor.owner.1, &cursor.owner.2))
-            .count();
+        let of_index = all.values().filter(|it| it.index.is(&cursor.index)).count();
         let most = options.most_of_index;
         if of_index >= most
             || all.values().map(|it| it.bytes).sum::<usize>() + cursor.bytes > max_bytes

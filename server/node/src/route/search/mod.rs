@@ -23,6 +23,7 @@ use storage::level::SEARCH_PAGES;
 use storage::proto::command::Request;
 
 pub(super) use self::cursors::Cursors;
+use self::cursors::IndexId;
 use super::broadcast::whole;
 use super::flush::Flush;
 use super::sender::SlotRetry;
@@ -102,7 +103,7 @@ impl Regions {
             None if !is_one_of(args[0], &["FT.CURSOR"]) => {
                 return self.run_part(&self.for_root(batch.clone()), reads).await;
             }
-            None => self.run_cursor(&batch.request, &args).await,
+            None => self.run_cursor(&batch.request, &args, reads).await,
             Some(Verb::Keys) => self.drop_with_keys(batch, &args).await,
             Some(_) => self.search_all(batch, &args, reads).await,
         };
@@ -114,16 +115,32 @@ impl Regions {
         })))
     }
 
-    async fn run_cursor(&self, request: &Request, args: &[&[u8]]) -> CommandResult<Bytes> {
+    async fn run_cursor(
+        &self,
+        request: &Request,
+        args: &[&[u8]],
+        reads: Reads,
+    ) -> CommandResult<Bytes> {
         self.check_user(request, args)?;
-        let check_index =
-            || find(&self.root.memory(), DbIndex(request.db as u8), args[2]).map(drop);
-        if is_one_of(args[1], &["READ"]) && check_index().is_err() {
-            // This replica may not have the new index yet.
-            self.catch_up_in(&self.root).await?;
-            check_index().inspect_err(|_| self.cursors.end_all(request.db, args[2]))?;
+        // A cursor has its rows, so it can be read without a leader.
+        let _ = self.learn_indexes(reads).await;
+        self.cursors.end_orphans(&self.root);
+        if is_one_of(args[1], &["READ"]) {
+            self.index_id(request, args[2])?;
         }
         self.cursors.run(request, args)
+    }
+
+    /// Waits until this node's Root has all acknowledged changes of definitions, unless the client accepts stale data.
+    async fn learn_indexes(&self, reads: Reads) -> Result<(), Failure> {
+        match self.root.has_lease() || matches!(reads, Reads::Stale(_)) {
+            true => Ok(()),
+            false => self.catch_up_in(&self.root).await,
+        }
+    }
+
+    fn index_id(&self, request: &Request, name: &[u8]) -> CommandResult<IndexId> {
+        find(&self.root.memory(), DbIndex(request.db as u8), name).map(|it| IndexId::of(it))
     }
 
     fn for_root(&self, mut batch: CommandBatch) -> CommandBatch {
@@ -138,7 +155,16 @@ impl Regions {
         reads: Reads,
     ) -> CommandResult<Bytes> {
         let (began, command) = (Instant::now(), Command::parse(args));
-        let mut statistics = None;
+        let (mut statistics, mut index) = (None, None);
+        if command
+            .as_ref()
+            .is_ok_and(|it| it.request.cursor().is_some())
+        {
+            // Before the search: if the index is replaced meanwhile, the cursor must not outlive the old one.
+            self.learn_indexes(reads).await?;
+            self.cursors.end_orphans(&self.root);
+            index = Some(self.index_id(&batch.request, args[1])?);
+        }
         if command
             .as_ref()
             .is_ok_and(|it| it.request.needs_statistics())
@@ -158,7 +184,9 @@ impl Regions {
         let (command, request, cursors) =
             (command?, batch.request.clone(), Arc::clone(&self.cursors));
         if let (Verb::Info, Some(Part { summary, .. })) = (command.verb, parts.first_mut()) {
-            (summary.cursors, summary.cursors_of_node) = cursors.counts(request.db, args[1]);
+            cursors.end_orphans(&self.root);
+            let index = self.index_id(&request, args[1]).ok();
+            (summary.cursors, summary.cursors_of_node) = cursors.counts(index.as_ref());
         }
         let limits = Merging {
             deadline: began.checked_add(Duration::from_millis(command.request.timeout_ms)),
@@ -172,7 +200,15 @@ impl Regions {
                 began,
                 limits,
                 |found, cursor, max_bytes, out| {
-                    cursors.open(&request, found, cursor, max_bytes, &background, out)
+                    let index = index.expect("it was looked up for the cursor");
+                    cursors.open(
+                        (&request, index),
+                        found,
+                        cursor,
+                        max_bytes,
+                        &background,
+                        out,
+                    )
                 },
             )
         };
