@@ -65,6 +65,7 @@ use tokio::sync::watch;
 use crate::store::{Store, pause};
 
 pub use indexing::IndexStatus;
+pub use indexing::reservation::IndexReservation;
 pub use long_writes::Preparations;
 pub use pending::ResponseFuture;
 pub use read::ReadProof;

@@ -20,6 +20,7 @@ use storage::shard::commit::step_of;
 use transport::LinkRoom;
 
 use super::batch::{self, BatchProperties};
+use super::indexing::reservation::{self, IndexReservation};
 use super::indexing::room;
 use super::loading::{self, ReadLoads};
 use super::long_writes::{self, Preparations};
@@ -127,6 +128,7 @@ impl Obstacle {
             Self::Length => batch::may_be_too_long(request),
             Self::Indexes => {
                 replica.indexes_may_delay()
+                    || reservation::may_be_needed(replica, properties, request)
                     || growth::may_be_too_large(
                         request.commands.len(),
                         machine.most_indexed_fields(),
@@ -170,6 +172,12 @@ pub enum Goal {
     Propose,
 }
 
+/// What the admission of a write has prepared or reserved. Keep it until the write is answered.
+pub struct Admission {
+    _preparations: Option<Preparations>,
+    _index_room: Option<IndexReservation>,
+}
+
 /// A batch on its way past its obstacles.
 pub struct BatchRun<'b, R> {
     /// The request. Clearing may add to it what its entry has to know.
@@ -182,6 +190,7 @@ pub struct BatchRun<'b, R> {
     /// False once a long read has to run under the lock.
     pub(super) may_defer: bool,
     preparations: Option<Preparations>,
+    index_room: Option<IndexReservation>,
     properties: BatchProperties,
     unchecked: std::slice::Iter<'static, Obstacle>,
 }
@@ -197,6 +206,7 @@ impl<'b, R: Replica> BatchRun<'b, R> {
         Self {
             request: Cow::Borrowed(request),
             preparations: None,
+            index_room: None,
             link: None,
             replica,
             goal,
@@ -226,16 +236,17 @@ impl<'b, R: Replica> BatchRun<'b, R> {
         }
     }
 
-    /// The request to propose now, with `header`. Keep the results of its long writes until it is answered.
-    pub fn into_request(
-        self,
-        header: &mut Option<Box<RequestHeader>>,
-    ) -> (Request, Option<Preparations>) {
+    /// The request to propose now, with `header`.
+    pub fn into_request(self, header: &mut Option<Box<RequestHeader>>) -> (Request, Admission) {
         let mut request = self.request.into_owned();
         if let Some(preparations) = &self.preparations {
             preparations.mark(&mut request, header);
         }
-        (request, self.preparations)
+        let admission = Admission {
+            _preparations: self.preparations,
+            _index_room: self.index_room,
+        };
+        (request, admission)
     }
 
     /// Names the next obstacle. Without one, reads are answered, and a write is ready for the log.
@@ -296,7 +307,8 @@ impl<'b, R: Replica> BatchRun<'b, R> {
             Obstacle::Length => batch::check_length(request).await?,
             Obstacle::Indexes => {
                 room::check_growth(replica, request).await?;
-                if replica.indexes_may_delay() {
+                self.index_room = replica.reserve_index_room(self.properties, request).await?;
+                if self.index_room.is_some() || replica.indexes_may_delay() {
                     replica.admit_to_indexes(self.request.to_mut()).await?;
                 }
             }

@@ -10,6 +10,8 @@ use storage::proto::command::{RaftCmdResponse, Request};
 use storage::types::Limits;
 use tokio::sync::{Mutex, Semaphore};
 
+use super::batch::BatchProperties;
+use super::indexing::reservation::IndexReservation;
 use super::obstacle::Obstacle;
 use super::{CommandReader, OnDisk, Region, long_reads, long_writes, prefetch, searches};
 
@@ -58,6 +60,14 @@ pub trait Replica: Sized + 'static {
     fn indexes_may_delay(&self) -> bool;
     /// Delays or refuses a write that makes a search index grow.
     fn admit_to_indexes(&self, request: &mut Request) -> impl Future<Output = Result<()>>;
+    /// Waits for room in the search indexes for a large transaction or script, or refuses it. `None` if it needs no reservation.
+    fn reserve_index_room(
+        &self,
+        _: BatchProperties,
+        _: &Request,
+    ) -> impl Future<Output = Result<Option<IndexReservation>>> {
+        std::future::ready(Ok(None))
+    }
     /// Answers a search that has arrived at `began`, and blocks meanwhile. `None` if it has to run under the lock.
     fn search(&self, request: &Request, began: Instant) -> Option<Bytes>;
     /// A reader for the commands of a request, with the present time and a new seed. Takes no lock.
@@ -119,6 +129,14 @@ impl Replica for Arc<Region> {
 
     async fn admit_to_indexes(&self, request: &mut Request) -> Result<()> {
         Region::admit_to_indexes(self, request).await
+    }
+
+    async fn reserve_index_room(
+        &self,
+        properties: BatchProperties,
+        request: &Request,
+    ) -> Result<Option<IndexReservation>> {
+        Region::reserve_index_room(self, properties, request).await
     }
 
     fn search(&self, request: &Request, began: Instant) -> Option<Bytes> {

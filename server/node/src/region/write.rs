@@ -53,7 +53,7 @@ impl Region {
             return Ok(response_of(replies));
         }
         let mut header = None;
-        let (request, _preparations) = run.into_request(&mut header);
+        let (request, _admission) = run.into_request(&mut header);
         self.gather(batch.properties, header, of_client(request))
             .await
     }
@@ -90,10 +90,10 @@ impl Region {
             if let Some(replies) = run.finish().await.transpose() {
                 return callback(replies.map(response_of));
             }
-            let (mut request, preparations) = run.into_request(&mut header);
+            let (mut request, admission) = run.into_request(&mut header);
             region.note_lack(properties, &mut request);
             let callback = Box::new(move |result| {
-                drop(preparations);
+                drop(admission);
                 callback(result);
             });
             region

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::session::Reads;
 use bytes::Bytes;
 use commands::error::CommandError;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use machine::{Call, Reach};
 use smallvec::SmallVec;
 use storage::ids::{FIRST_REGION, RegionId, Slot};
@@ -16,10 +16,11 @@ use storage::shard::Slots;
 use super::driver::may_publish;
 use super::sender::{self, Destination, NodeView, SlotRetry};
 use super::split::{BatchSplit, RegionBatch, SplitAction};
-use super::{Regions, RouteResult, Target, catalog, routed_command};
-use crate::region::Region;
+use super::{Regions, RouteResult, Target, catalog, is_of_some_commands, routed_command};
 use crate::region::batch::{CommandBatch, response_of};
 use crate::region::failure::{Failure, Refusal};
+use crate::region::replica::Replica;
+use crate::region::{IndexReservation, Region};
 
 /// A list with one item for each Region of a pipeline.
 type Few<T> = SmallVec<[T; 4]>;
@@ -294,6 +295,60 @@ impl Regions {
 
     /// Runs a batch in the Region that it names.
     pub(super) async fn run_part(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
+        if batch.request.crosses_regions
+            && !batch.reads_only()
+            && self.any(|it| it.machine().has_index_memory())
+        {
+            return Box::pin(self.run_beside_indexes(batch.clone(), reads)).await;
+        }
+        self.send_part(batch, reads).await
+    }
+
+    /// Runs a write across Regions after the admission of indexes. No Region's leader sees its commands, so this node's replicas judge it.
+    async fn run_beside_indexes(&self, mut batch: CommandBatch, reads: Reads) -> RouteResult {
+        let reservation = match self.admit_to_indexes(&mut batch).await {
+            Err(Failure::Refused(refusal)) if is_of_some_commands(&refusal, &batch) => {
+                return Ok(response_of(self.run_each(&batch).await));
+            }
+            admitted => admitted?,
+        };
+        let answer = self.send_part(&batch, reads).await;
+        if reservation.is_some() && answer.is_ok() {
+            // The reservation must last until this node's replicas have the keys. The write has succeeded in any case.
+            self.until_released().await;
+            let _ = self.catch_up().await;
+        }
+        answer
+    }
+
+    async fn admit_to_indexes(
+        &self,
+        batch: &mut CommandBatch,
+    ) -> Result<Option<IndexReservation>, Failure> {
+        let (root, regions): (&Arc<Region>, _) = (&self.root, self.each());
+        let mut reservation = root
+            .reserve_index_room(batch.properties, &batch.request)
+            .await?;
+        if let Some(reservation) = &mut reservation {
+            reservation.set_regions(&regions);
+        }
+        // The Regions wait side by side. Each may mark the request for its scripts.
+        let delaying = regions
+            .iter()
+            .filter(|it| reservation.is_some() || it.indexes_may_delay());
+        let admit = async |region: &Arc<Region>| {
+            let mut request = batch.request.clone();
+            region
+                .admit_to_indexes(&mut request)
+                .await
+                .map(|()| request.lack)
+        };
+        let lacks = try_join_all(delaying.map(admit)).await?;
+        batch.request.lack = lacks.into_iter().fold(batch.request.lack, i32::max);
+        Ok(reservation)
+    }
+
+    async fn send_part(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
         let request = &batch.request;
         let answer = self
             .send(

@@ -1,5 +1,7 @@
 //! Indexes within `maxmemory`: in a cache, in a cache with `maxdisk`, and in a store.
 
+use std::ops::Range;
+
 use tests::process::{Client, until};
 
 use super::{create, expect, restart, say, start};
@@ -247,4 +249,86 @@ fn old_fields_are_searched_while_a_new_one_is_incomplete() {
     until("the new field", || {
         (say(&mut client, new) == "[2 d:7 d:99]").then_some(())
     });
+}
+
+/// Sends a transaction that writes keys like [`write_words`]. `tag` puts them into one slot, unless it is empty.
+fn send_transaction(client: &mut Client, tag: &str, keys: Range<usize>) {
+    let write = |key| {
+        let text = String::from_iter((0..100).map(|word| format!("w{key}x{word} ")));
+        format!("HSET w:{tag}{key} text \"{text}\"\r\n")
+    };
+    let commands = format!("MULTI\r\n{}EXEC\r\n", String::from_iter(keys.map(write)));
+    client.send(commands.as_bytes()).expect("it is sent");
+}
+
+/// Whether the transaction of [`send_transaction`] was executed. Otherwise it must have been refused for lack of memory.
+fn is_executed(client: &mut Client, keys: usize) -> bool {
+    let replies = (0..keys + 2).map(|_| client.reply().expect("a reply"));
+    let reply = Vec::from_iter(replies).pop().expect("the reply to EXEC");
+    let is_refused = reply.as_str().is_some_and(|it| it.starts_with("OOM"));
+    assert!(is_refused || reply.as_slice().is_some(), "{reply:?}");
+    !is_refused
+}
+
+/// Loads keys in concurrent transactions until all are refused. Each acknowledged key must then be in the index.
+fn load_in_transactions(is_sharded: bool) {
+    const KEYS: usize = 12;
+    let (_dir, server, mut client) = start(0, &["--maxmemory", "4mb", "--regions-per-node", "2"]);
+    create(&mut client, WORDS);
+    if is_sharded {
+        crate::labels::shard(&mut client, "ON", "balanced");
+    }
+    send_transaction(&mut client, "", 0..300);
+    assert!(!is_executed(&mut client, 300), "it alone is too large");
+    let (mut clients, mut sent, mut written) = ([(); 6].map(|()| server.client()), 0, 0);
+    loop {
+        for (client, tag) in clients.iter_mut().zip(["", "{a}", "", "{b}", "", "{c}"]) {
+            send_transaction(client, tag, sent..sent + KEYS);
+            sent += KEYS;
+        }
+        let executed = clients
+            .each_mut()
+            .map(|it| usize::from(is_executed(it, KEYS)));
+        match executed.iter().sum::<usize>() {
+            0 => break,
+            count => written += count * KEYS,
+        }
+        assert!(written < 1000, "no refusal");
+    }
+    assert!(written >= 5 * KEYS, "{written}");
+    let all = format!("[{written}]");
+    expect(
+        &mut client,
+        &[("FT.SEARCH words * LIMIT 0 0 TIMEOUT 60000", &all)],
+    );
+    // Full indexes also refuse small writes of several slots, and let keys be deleted.
+    until("full indexes", || {
+        sent += 1;
+        say(&mut client, "FT.SEARCH words * LIMIT 0 0");
+        write_words(&mut client, sent)
+            .starts_with("OOM")
+            .then_some(())
+    });
+    let script =
+        "EVAL return~redis.call('HSET',KEYS[1],'text',redis.call('EXISTS',KEYS[2])) 2 w:{a} w:{b}";
+    until("the refusal of a script", || {
+        say(&mut client, script).starts_with("OOM").then_some(())
+    });
+    expect(
+        &mut client,
+        &[(
+            "EVAL return~redis.call('DEL',KEYS[1],KEYS[2])*0 2 w:{a} w:{b}",
+            "0",
+        )],
+    );
+}
+
+#[test]
+fn a_bulk_load_in_transactions_is_refused_before_the_index_is_incomplete() {
+    load_in_transactions(false);
+}
+
+#[test]
+fn transactions_across_regions_get_the_same_backpressure() {
+    load_in_transactions(true);
 }

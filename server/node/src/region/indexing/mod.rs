@@ -3,9 +3,10 @@
 //! A search never depends on this task, because it catches up by itself. The task only keeps that short. It first indexes keys, and then
 //! links vectors into their graphs. Without an index it sleeps, and takes no thread.
 //!
-//! [`room`] keeps the indexes within their memory, and [`graph_files`] keeps their graphs across a restart.
+//! [`room`] and [`reservation`] keep the indexes within their memory, and [`graph_files`] keeps their graphs across a restart.
 
 mod graph_files;
+pub(super) mod reservation;
 pub(super) mod room;
 
 use std::ops::Deref;
@@ -18,6 +19,7 @@ use commands::search::contents::{self, Lag};
 use parking_lot::{Mutex, RwLockReadGuard, RwLockWriteGuard};
 use storage::dataset::{Dataset, IndexRoom, Resource, SearchIndex};
 use storage::ids::DbIndex;
+use storage::sum::SumShare;
 use tokio::time::{sleep, timeout};
 
 use super::Region;
@@ -45,6 +47,10 @@ pub(super) struct Indexing {
     waits_for_room: AtomicBool,
     /// A write has waited in vain for evictions. No other waits until there is room again.
     has_timed_out: AtomicBool,
+    /// Held by the first of the requests that wait for a reservation.
+    queue: tokio::sync::Mutex<()>,
+    /// The reservations of executed requests whose keys may not be indexed yet.
+    unindexed: Mutex<Vec<Arc<SumShare>>>,
     /// Stands in while the Region's lock is busy.
     last_status: Mutex<IndexStatus>,
     files: graph_files::GraphFiles,
@@ -138,6 +144,7 @@ fn round(region: &Region) -> bool {
     let (began, state) = (Instant::now(), &region.indexing);
     // Asked first, so that the indexes have all that the replica had then.
     let may_link = state.files.allow_links();
+    let reservations = std::mem::take(&mut *state.unindexed.lock());
     let mut open: Vec<_> = region
         .memory()
         .all_indexes()
@@ -178,6 +185,7 @@ fn round(region: &Region) -> bool {
     state
         .has_timed_out
         .fetch_and(status.lacks_room, Ordering::Relaxed);
+    keep_if_behind(state, reservations, &open);
     if bytes_to_evict > 0 {
         region.wake_eviction();
     }
@@ -197,6 +205,22 @@ fn round(region: &Region) -> bool {
         std::thread::sleep(PAUSE);
     }
     goes_on || is_blocked
+}
+
+/// Ends the reservations from before a round, unless an index still has changed keys. A long search must not stop transactions, so an
+/// index that it holds does not count.
+fn keep_if_behind(
+    state: &Indexing,
+    reservations: Vec<Arc<SumShare>>,
+    indexes: &[(DbIndex, Arc<SearchIndex>, Lag)],
+) {
+    let is_behind = indexes.iter().any(|(_, index, lag)| {
+        matches!(lag, Lag::Changes(_) | Lag::Backfill)
+            && index.dirty_keys().is_some_and(|it| it > 0)
+    });
+    if is_behind {
+        state.unindexed.lock().extend(reservations);
+    }
 }
 
 /// Does a slice of an index's work. Returns what is left. `None` if the Region's lock was busy.

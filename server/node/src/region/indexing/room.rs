@@ -11,7 +11,7 @@ use commands::search::{contents, growth};
 use commands::spec::Flags;
 use machine::{Call, transaction};
 use raftstore::{Error, Result};
-use storage::dataset::{Dataset, IndexRoom, Resource, SearchIndex, Victim};
+use storage::dataset::{Dataset, IndexRoom, Resource, SearchIndex, Victim, slot_of};
 use storage::ids::DbIndex;
 use storage::proto::command::{Lack, Request, SeriesDefaults};
 use storage::rdb;
@@ -43,15 +43,14 @@ impl Growth {
         let commands =
             transaction::commands(request, request.transaction.as_ref().unwrap_or(&none)).flatten();
         let each = commands.filter_map(|(db, args)| {
-            let db = machine::database(db).ok()?;
-            Some(
-                Self::of_call(dataset.indexes(db).all(), &args).max(Self::of_labels(
-                    dataset,
-                    db,
-                    Call::find(&args)?,
-                    defaults,
-                )),
-            )
+            let (db, call) = (machine::database(db).ok()?, Call::find(&args)?);
+            // Of a transaction across Regions, each Region judges the commands whose first key it has.
+            let is_elsewhere = |key| !dataset.shard().slots().has(slot_of(key));
+            if request.crosses_regions && call.keys().next().is_some_and(is_elsewhere) {
+                return None;
+            }
+            let of_labels = Self::of_labels(dataset, db, call, defaults);
+            Some(Self::of_call(dataset.indexes(db).all(), &args).max(of_labels))
         });
         each.max().unwrap_or(Self::None)
     }
@@ -117,6 +116,11 @@ impl Growth {
             false => Self::None,
         }
     }
+}
+
+/// Whether a command may add to one of these indexes.
+pub(super) fn may_grow(indexes: &[Arc<SearchIndex>], args: &[&[u8]]) -> bool {
+    Growth::of_call(indexes, args) != Growth::None
 }
 
 /// Whether a command of a request is large enough for an estimate, and passes `test` with its database.

@@ -458,9 +458,10 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
         let lack = { lacks }
             .find(|it| *it != Lack::Nothing)
             .unwrap_or_default();
-        if member.request.lack() != Lack::Replicas {
-            member.request.set_lack(lack);
-        }
+        member.request.set_lack(match (member.own_lack, lack) {
+            (Lack::Replicas, _) | (_, Lack::Nothing) => member.own_lack,
+            _ => lack,
+        });
         let refusal = Refusal::of_lack(lack).filter(|_| member.needs_memory)?;
         Some(Err(Failure::Refused(refusal)))
     }

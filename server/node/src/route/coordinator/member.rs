@@ -5,7 +5,7 @@ use machine::{Call, Reach, framing, transaction};
 use parking_lot::Mutex;
 use storage::dataset::{Missing, slot_of};
 use storage::ids::{RegionId, Slot};
-use storage::proto::command::{RaftCmdResponse, Request};
+use storage::proto::command::{Lack, RaftCmdResponse, Request};
 
 use crate::region::batch::CommandBatch;
 use crate::region::header_of;
@@ -18,6 +18,8 @@ pub type Callback = Box<dyn FnOnce(RouteResult) + Send>;
 pub(super) struct Member {
     pub(super) request: Request,
     pub(super) needs_memory: bool,
+    /// What its own node is short of: replicas, or room in the indexes.
+    pub(super) own_lack: Lack,
     /// It counts as a write even if it changes nothing. A script does not.
     pub(super) is_write: bool,
     /// The only term in which it may commit; 0 for any.
@@ -43,6 +45,7 @@ impl Member {
         let mut member = Self {
             term: header_of(&mut request).map_or(0, |header| header.term),
             needs_memory: properties.needs_memory,
+            own_lack: request.lack(),
             is_write: properties.writes && !properties.runs_script,
             request,
             keys: Vec::new(),
