@@ -154,6 +154,18 @@ impl<'a> Writer<'a> {
         self.out.put_slice(b"\r\n");
     }
 
+    /// The next bytes of a bulk string whose length is not known yet. [`Writer::bulk_since`] ends it.
+    pub fn bulk_part(&mut self, part: &[u8]) {
+        self.reserve(HEADER_LEN + part.len() + 2);
+        self.out.put_slice(part);
+    }
+
+    /// Makes a bulk string of the parts that were written since `mark`.
+    pub fn bulk_since(&mut self, mark: Mark) {
+        self.header_since(mark, b'$', self.since(mark).len());
+        self.out.put_slice(b"\r\n");
+    }
+
     /// Makes room for `bytes` more.
     #[inline]
     fn reserve(&mut self, bytes: usize) {

@@ -3,17 +3,21 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use machine::{Call, Machine, Ran, ReadEffects};
+use machine::{Call, Machine, Ran, ReadEffects, framing};
 use parking_lot::RwLock;
 use prost::Message;
-use resp::{Protocol, Writer};
+use resp::{Frame, FrameDecoder, Protocol, Writer};
 use storage::dataset::{Checkpoint, Dataset, DatasetOptions, NodeLimits};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, LogIndex, RegionId, Term};
-use storage::proto::command::{RaftCmdRequest, RaftCmdResponse};
+use storage::level::Level;
+use storage::proto::command::{RaftCmdRequest, RaftCmdResponse, Request, RequestHeader};
 use storage::proto::shard::ChangeSet;
 use storage::proto::shard::SlotRange;
 use storage::skew::ClockSkew;
+
+/// The time of the entries of [`Replica::submit`].
+pub(super) const NOW_MS: u64 = 1_700_000_000_000;
 
 pub(super) struct Replica {
     pub(super) machine: Machine,
@@ -42,6 +46,40 @@ impl Replica {
             log: Vec::new(),
             frozen: None,
         }
+    }
+
+    /// [`Self::submit`] for one command.
+    pub(super) fn run(
+        &mut self,
+        level: Level,
+        max_bytes: usize,
+        args: &[impl AsRef<[u8]>],
+    ) -> Frame {
+        let mut commands = BytesMut::new();
+        let args: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
+        framing::push(&mut commands, &args);
+        let request = Request {
+            commands: commands.freeze(),
+            ..Request::default()
+        };
+        self.submit(level, max_bytes, request)
+    }
+
+    /// Executes a request at `level`, and returns its first reply. `max_bytes` is `command-max-memory`, or 0 for no limit.
+    pub(super) fn submit(&mut self, level: Level, max_bytes: usize, request: Request) -> Frame {
+        let response = self.append(&RaftCmdRequest {
+            header: Some(RequestHeader {
+                now_ms: NOW_MS,
+                command_max_bytes: max_bytes as u64,
+                ..RequestHeader::default()
+            }),
+            raise_level: level.0,
+            requests: vec![request],
+            ..RaftCmdRequest::default()
+        });
+        let mut decoder = FrameDecoder::new();
+        decoder.push(&response.replies);
+        decoder.next_frame().unwrap().unwrap()
     }
 
     /// The response to the entry's last request.

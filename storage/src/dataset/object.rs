@@ -6,7 +6,7 @@ use std::ops::Deref;
 use super::format::record::{Stored, elements_of};
 use super::memory::collection::{IsCollected, LargeValue};
 use super::memory::entry::Entry;
-use crate::types::codec::Dialect;
+use crate::types::codec::{Dialect, Sink};
 use crate::types::relations::Relations;
 use crate::types::table::TableOrder;
 use crate::types::{self, Collection, DigestFn, Encoding, Kind, Size, ValueDigest, collected};
@@ -270,7 +270,7 @@ impl<'a> Object<'a> {
         key: &[u8],
         with_links: bool,
         dialect: Dialect,
-        out: &mut Vec<u8>,
+        out: &mut dyn Sink,
     ) -> u16 {
         let related = |relations| Some((relations, self.collected()?.paged()?));
         match Relations::of(self.kind()).and_then(related) {
@@ -316,7 +316,7 @@ macro_rules! readers {
             }
 
             /// Writes the value in the RDB format, with [`Collection::write_rdb`].
-            pub(crate) fn write_rdb(&self, dialect: Dialect, out: &mut Vec<u8>) -> u16 {
+            pub(crate) fn write_rdb(&self, dialect: Dialect, out: &mut dyn Sink) -> u16 {
                 let version = match self.kind() { $(Kind::$name => self.$read().map(|it| <$type>::write_rdb(it, dialect, out)),)* };
                 version.unwrap_or_else(|| unreachable!("a value is written with its elements at hand"))
             }

@@ -5,6 +5,7 @@
 //! representation is the same. Whole files are in [`mod@file`].
 
 pub mod file;
+mod payload;
 mod value;
 
 use crc::{CRC_64_REDIS, Crc, Table};
@@ -18,6 +19,7 @@ use crate::types::{Kind, ModuleType, read_valkey_hash};
 
 pub use crate::types::codec::{Dialect, ExpiringField};
 pub use file::size::{Size, size};
+pub use payload::{dump_as, dump_to, encoded_bytes};
 pub use value::Value;
 
 static CRC64: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
@@ -46,25 +48,18 @@ pub enum PayloadError {
     NoFunction,
 }
 
-/// The reply to DUMP. It lacks the value's links to other keys.
+/// The payload of [`dump_to`] in one buffer. It has no limit, so the value must be known to be small.
 pub fn dump_key(key: &[u8], object: &Object<'_>) -> Vec<u8> {
-    let mut out = Vec::new();
-    let version = object.write_rdb_at(key, false, Dialect::Redis, &mut out);
-    finish(&mut out, version);
-    out
+    let mut payload = Vec::new();
+    dump_to(key, object, usize::MAX, &mut |part| {
+        payload.extend_from_slice(part)
+    });
+    payload
 }
 
-/// The payload of a whole value.
+/// The payload of [`dump_as`] for Redis. It has no limit, so the value must be known to be small.
 pub fn dump(object: &Object<'_>) -> Vec<u8> {
-    dump_as(Dialect::Redis, object)
-}
-
-/// The payload of DUMP in a given dialect.
-pub fn dump_as(dialect: Dialect, object: &Object<'_>) -> Vec<u8> {
-    let mut out = Vec::new();
-    let version = object.write_rdb(dialect, &mut out);
-    finish(&mut out, version);
-    out
+    dump_as(Dialect::Redis, object, usize::MAX).unwrap_or_default()
 }
 
 /// The payload of a string.

@@ -1,6 +1,6 @@
 //! Lists: elements by position.
 
-use super::codec::{self, Dialect, old, string};
+use super::codec::{self, Dialect, Sink, old, string};
 use super::edit::Edit;
 use super::item::Item;
 use super::kind::Encoding;
@@ -441,7 +441,7 @@ impl Collection for List {
         list.iter().fold(ValueDigest::default(), chain)
     }
 
-    fn write_rdb(list: ListRef<'_>, _: Dialect, out: &mut Vec<u8>) -> u16 {
+    fn write_rdb(list: ListRef<'_>, _: Dialect, out: &mut dyn Sink) -> u16 {
         out.push(codec::LIST_QUICKLIST_2);
         match list {
             ListRef::Listpack(listpack) => write_nodes(out, std::iter::once(listpack)),
@@ -460,7 +460,7 @@ impl Collection for List {
     }
 }
 
-fn write_nodes<'a>(out: &mut Vec<u8>, nodes: impl ExactSizeIterator<Item = ListpackRef<'a>>) {
+fn write_nodes<'a>(out: &mut dyn Sink, nodes: impl ExactSizeIterator<Item = ListpackRef<'a>>) {
     string::write_length(out, nodes.len());
     for listpack in nodes {
         string::write_length(out, PACKED);

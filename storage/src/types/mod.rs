@@ -91,7 +91,7 @@ pub use zset::{Change, MemberBound, SortedSet, SortedSetRef, ZSetIter, ZSetTree}
 use bytes::Bytes;
 use siphasher::sip::SipHasher13;
 
-use self::codec::Dialect;
+use self::codec::{Dialect, Sink};
 use self::table::{HashRange, LookupStage, TableOrder};
 use crate::level::Level;
 use crate::{Error, Result};
@@ -272,8 +272,8 @@ pub(crate) trait Collection: Default {
     fn element_bytes(value: Self::Ref<'_>) -> usize;
     /// Equal for equal contents, whatever the representation.
     fn value_digest(value: Self::Ref<'_>, hash: DigestFn) -> ValueDigest;
-    /// Appends the RDB type and the value. Returns the RDB version that a reader must know.
-    fn write_rdb(value: Self::Ref<'_>, dialect: Dialect, out: &mut Vec<u8>) -> u16;
+    /// Appends the RDB type and the value, without holding the whole encoding. Returns the RDB version that a reader must know.
+    fn write_rdb(value: Self::Ref<'_>, dialect: Dialect, out: &mut dyn Sink) -> u16;
     /// Decodes a value of the RDB type `code`. `None` if that is another type's, or the value is damaged. All replicas must agree, so
     /// a new encoding is `None` below its level.
     fn read_rdb(code: u8, input: &mut &[u8], level: Level) -> Option<Self::Decoded>;

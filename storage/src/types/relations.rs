@@ -3,6 +3,7 @@
 //! Its *labels* are pairs of a name and a value, by which queries find its key. Its *links* are the names of other keys of its type and
 //! database, which commands on it may use. Both are in its header.
 
+use super::codec::Sink;
 use super::paged::{Format, Pages, PagesMut};
 use super::{Kind, ModuleType};
 use crate::Result;
@@ -32,7 +33,7 @@ pub struct Relations {
     pub write: WriteFn,
 }
 
-type WriteFn = fn(Pages<'_>, key: &[u8], with_links: bool, &mut Vec<u8>) -> Result<u16>;
+type WriteFn = fn(Pages<'_>, key: &[u8], with_links: bool, &mut dyn Sink) -> Result<u16>;
 
 impl Relations {
     /// `None` if values of this type have neither labels nor links.

@@ -1,7 +1,7 @@
 //! Sets: members, each once.
 
 use super::arena::Element;
-use super::codec::{self, Dialect, string};
+use super::codec::{self, Dialect, Sink, string};
 use super::drawn::DrawNumbers;
 use super::edit::Edit;
 use super::element_table::ElementTable;
@@ -509,7 +509,7 @@ impl Collection for Set {
         unordered(set.iter().map(|member| hash(&[&member.to_vec()])))
     }
 
-    fn write_rdb(set: SetRef<'_>, _: Dialect, out: &mut Vec<u8>) -> u16 {
+    fn write_rdb(set: SetRef<'_>, _: Dialect, out: &mut dyn Sink) -> u16 {
         if let SetRef::Intset(intset) = set {
             out.push(codec::SET_INTSET);
             string::write(out, &intset.to_bytes());

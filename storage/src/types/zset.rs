@@ -7,7 +7,7 @@ mod tree;
 use std::ops::{Bound, Range};
 
 use super::arena::{Arena, Element};
-use super::codec::{self, Dialect, old, string};
+use super::codec::{self, Dialect, Sink, old, string};
 use super::edit::Edit;
 use super::item::Item;
 use super::kind::Encoding;
@@ -473,7 +473,7 @@ impl Collection for SortedSet {
         unordered(members.map(|(member, score)| hash(&[&member.to_vec(), &score.to_le_bytes()])))
     }
 
-    fn write_rdb(zset: SortedSetRef<'_>, _: Dialect, out: &mut Vec<u8>) -> u16 {
+    fn write_rdb(zset: SortedSetRef<'_>, _: Dialect, out: &mut dyn Sink) -> u16 {
         if let SortedSetRef::Listpack(listpack) = zset {
             out.push(codec::ZSET_LISTPACK);
             string::write(out, listpack.bytes());

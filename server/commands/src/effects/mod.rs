@@ -38,7 +38,7 @@ pub struct Effects {
     unit: BytesMut,
     unit_commands: usize,
     selected: Option<DbIndex>,
-    /// Set once [`Self::reserve`] has failed.
+    /// Set once an effect is missing.
     are_incomplete: bool,
 }
 
@@ -111,6 +111,11 @@ impl Effects {
         self.are_incomplete |=
             self.ended_units.len() + self.unit.len() + bytes > MAX_RESERVED_BYTES;
         !self.are_incomplete
+    }
+
+    /// Gives up on this entry's effects, so replicas need a full copy.
+    pub fn require_full_sync(&mut self) {
+        self.are_incomplete = true;
     }
 
     /// Returns all effects. `None` if there was no room for one of them.

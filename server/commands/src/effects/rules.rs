@@ -96,8 +96,12 @@ fn whole_key(
             let at_ms = at_ms.as_deref().unwrap_or(b"0");
             // A replica that refuses the second payload keeps the first.
             let is_newer = object.stream().is_some_and(|it| it.needs_newer_payload());
-            let older = is_newer.then(|| rdb::dump_as(rdb::Dialect::Valkey, &object));
-            for payload in older.into_iter().chain([rdb::dump(&object)]) {
+            let older = is_newer.then_some(rdb::Dialect::Valkey);
+            for dialect in older.into_iter().chain([rdb::Dialect::Redis]) {
+                let Some(payload) = rdb::dump_as(dialect, &object, view.command_max_bytes()) else {
+                    effects.require_full_sync();
+                    break;
+                };
                 effects.push(
                     db,
                     &[b"RESTORE", key, at_ms, &payload, b"REPLACE", b"ABSTTL"],

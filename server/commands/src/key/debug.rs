@@ -22,9 +22,6 @@ pub static DEBUG: &[DataCommand] = &[
     ),
 ];
 
-/// The bytes of type, version and checksum around the value in a payload.
-const PAYLOAD_FRAME_LEN: usize = 11;
-
 /// DEBUG OBJECT key: in Redis's form, but without revealing a memory address.
 fn object(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let object = ctx
@@ -32,8 +29,7 @@ fn object(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> C
         .peek(args.bytes()?)?
         .ok_or(CommandError::NO_SUCH_KEY)?;
     let encoding = object.kind().encoding_name(object.encoding());
-    let payload = rdb::dump(&object);
-    let serialized = payload.len().saturating_sub(PAYLOAD_FRAME_LEN);
+    let serialized = rdb::encoded_bytes(&object);
     let idle_seconds = object.idle_ms() / 1000;
     let used_at = (ctx.view.now_ms() / 1000).saturating_sub(idle_seconds) & 0xff_ffff;
     out.simple(&format!(

@@ -1,7 +1,8 @@
 //! Serialized values: DUMP RESTORE.
 
 use resp::Writer;
-use storage::dataset::{SpeculativeEffect, Txn};
+use storage::dataset::{Object, SpeculativeEffect, Txn, View};
+use storage::level::BUDGETED_DUMPS;
 use storage::rdb;
 use storage::types::Kind;
 use storage::types::relations::Relations;
@@ -28,11 +29,29 @@ pub(super) fn dump(
                 let bytes = object.element_count() * object.element_bytes();
                 budget::check_copy(&ctx.view, &object, bytes as usize)?;
             }
-            out.bulk(&rdb::dump_key(key, &object));
+            let (start, max_bytes) = (out.mark(), max_payload_bytes(&ctx.view, &object));
+            if !rdb::dump_to(key, &object, max_bytes, &mut |part| out.bulk_part(part)) {
+                return Err(Budget::of(&ctx.view).exceeded());
+            }
+            out.bulk_since(start);
         }
         None => out.null(),
     }
     Ok(())
+}
+
+/// The longest payload that DUMP may return for `object`.
+fn max_payload_bytes(view: &View<'_>, object: &Object<'_>) -> usize {
+    let limit = Budget::of(view).bytes();
+    if !view.is_in_entry() {
+        // As in `budget::check_copy`: a client can read everything that it has stored.
+        limit.saturating_add(object.memory_bytes())
+    } else if view.dataset().level() >= BUDGETED_DUMPS {
+        // The payload is copied into the script, or on its way to the client.
+        limit / 2
+    } else {
+        usize::MAX
+    }
 }
 
 /// The options of RESTORE.

@@ -5,7 +5,7 @@
 use commands::error::CommandError;
 use itoa::Buffer;
 use storage::Result;
-use storage::types::codec::{ARRAY, string};
+use storage::types::codec::{ARRAY, Sink, string};
 use storage::types::paged::{CommandSink, Format, Pages, PagesMut};
 use storage::types::{Kind, parse_int};
 
@@ -37,7 +37,7 @@ const IMPORT_BYTES: usize = 1 << 20;
 const IMPORT_ARGUMENTS: usize = 1024;
 
 /// Chooses the tag as Redis does, so that the payloads are equal.
-fn write_value(value: &[u8], out: &mut Vec<u8>) {
+fn write_value(value: &[u8], out: &mut dyn Sink) {
     if let Some(integer) = parse_int(value).filter(|it| (-1 << 61..1 << 61).contains(it)) {
         out.push(INTEGER);
         out.extend_from_slice(&integer.to_le_bytes());
@@ -56,7 +56,7 @@ fn write_value(value: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-fn write(pages: Pages<'_>, out: &mut Vec<u8>) -> Result<u16> {
+fn write(pages: Pages<'_>, out: &mut dyn Sink) -> Result<u16> {
     let array = Array::new(pages);
     out.push(ARRAY);
     string::write_length(out, array.head.count as usize);
@@ -67,7 +67,7 @@ fn write(pages: Pages<'_>, out: &mut Vec<u8>) -> Result<u16> {
     let written = array.elements(Span::ALL, |index, stored| {
         string::write_length(out, index as usize);
         write_value(&array.value(index, stored, &mut Buffer::new())?, out);
-        Ok(true)
+        Ok(!out.is_closed())
     });
     match written {
         Err(CommandError::Storage(error)) => Err(error),

@@ -1,8 +1,8 @@
 //! The frame around each sketch's items in RDB's encoding.
 
 use commands::error::{CommandError, CommandResult};
-use storage::types::codec::COMMON;
 use storage::types::codec::module::{ModuleReader, ModuleType, Writer};
+use storage::types::codec::{COMMON, Sink};
 use storage::types::paged::{Pages, PagesMut};
 
 use super::Draft;
@@ -11,7 +11,7 @@ use super::Draft;
 pub(crate) fn encode(
     module_type: ModuleType,
     value: Pages<'_>,
-    out: &mut Vec<u8>,
+    out: &mut dyn Sink,
     items: fn(&mut Draft<'_>, &mut Writer<'_>) -> CommandResult,
 ) -> storage::Result<u16> {
     match Writer::value(module_type, out, |writer| {
@@ -38,9 +38,18 @@ pub(crate) fn decode(
 impl Draft<'_> {
     /// Appends the `len` bytes from `at` on as a string.
     pub(crate) fn save(&mut self, at: u64, len: u64, writer: &mut Writer<'_>) -> CommandResult {
-        Ok(writer.long_string(len as usize, &mut |offset, part| {
-            self.copy(at + offset as u64, part)
-        })?)
+        const COPIED_BYTES: u64 = 16 << 10;
+        let (mut part, mut copied) = (Vec::new(), Ok(()));
+        writer.sparse_string(len as usize, &mut |emit| {
+            for offset in (0..len).step_by(COPIED_BYTES as usize) {
+                part.resize(COPIED_BYTES.min(len - offset) as usize, 0);
+                if copied.is_ok() {
+                    copied = self.copy(at + offset, &mut part);
+                }
+                emit(&part);
+            }
+        });
+        Ok(copied?)
     }
 
     /// Takes what [`Self::save`] appends.

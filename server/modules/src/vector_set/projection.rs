@@ -11,11 +11,13 @@ fn scale(inputs: usize) -> f32 {
     (1.0 / (inputs as f64).sqrt()) as f32
 }
 
-/// The matrix, row by row, as `f32` in little endian.
-pub(super) fn matrix(inputs: usize, outputs: usize) -> Vec<u8> {
+/// The rows of the matrix, as `f32` in little endian.
+pub(super) fn rows(inputs: usize, outputs: usize) -> impl Iterator<Item = Vec<u8>> {
     let entries = [scale(inputs), -scale(inputs)].map(f32::to_le_bytes);
-    let entry = |at: usize| entries[((at / inputs) & (at % inputs)).count_ones() as usize % 2];
-    Vec::from_iter((0..inputs * outputs).map(entry)).into_flattened()
+    (0..outputs).map(move |row| {
+        let entry = |column: usize| entries[(row & column).count_ones() as usize % 2];
+        Vec::from_iter((0..inputs).map(entry)).into_flattened()
+    })
 }
 
 /// For each bit, replaces the pairs of numbers whose positions differ only in that bit.

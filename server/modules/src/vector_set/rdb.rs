@@ -9,6 +9,7 @@
 
 use commands::budget::Budget;
 use storage::Result;
+use storage::types::codec::Sink;
 use storage::types::codec::module::{ModuleReader, Writer};
 use storage::types::paged::{CommandSink, Format, Pages, PagesMut};
 use storage::types::{DigestFn, ModuleType, ValueDigest, unordered};
@@ -33,7 +34,7 @@ pub(crate) static FORMAT: Format = Format {
     relations: None,
 };
 
-fn write(pages: Pages<'_>, out: &mut Vec<u8>) -> Result<u16> {
+fn write(pages: Pages<'_>, out: &mut dyn Sink) -> Result<u16> {
     let set = Set::open(pages, Budget::new(usize::MAX))?;
     let Header {
         shape,
@@ -53,7 +54,9 @@ fn write(pages: Pages<'_>, out: &mut Vec<u8>) -> Result<u16> {
         );
         if inputs > 0 {
             out.unsigned(inputs as u64);
-            out.string(&projection::matrix(inputs, shape.dimensions));
+            out.string_from(size_of::<f32>() * inputs * shape.dimensions, &mut |emit| {
+                projection::rows(inputs, shape.dimensions).for_each(|row| emit(&row));
+            });
         }
         // The reader takes the first of the highest elements as its entry.
         (entry..len)
@@ -65,6 +68,9 @@ fn write(pages: Pages<'_>, out: &mut Vec<u8>) -> Result<u16> {
 
 /// Writes version 0, for which Redis computes the hints itself. Its ids begin at 1.
 fn write_element(set: &Set<'_>, id: Id, out: &mut Writer<'_>) -> Result<()> {
+    if out.is_closed() {
+        return Ok(());
+    }
     let (record, layers) = (set.record(id)?, set.layers(id)?);
     out.string(&set.name(id)?);
     if set.header.with_attributes > 0 {
@@ -166,7 +172,7 @@ fn read_header(input: &mut ModuleReader<'_, '_>) -> Option<(Header, Id, u64)> {
         let matrix = input.string()?;
         is_valid = (dimensions..=MAX_DIMENSIONS).contains(&inputs)
             && inputs * dimensions <= projection::MAX_ENTRIES.min(matrix.len() / 4)
-            && matrix == projection::matrix(inputs, dimensions);
+            && projection::rows(inputs, dimensions).eq(matrix.chunks(size_of::<f32>() * inputs));
     }
     is_valid.then_some((
         Header::new(

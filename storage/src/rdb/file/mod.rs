@@ -46,6 +46,9 @@ pub(super) fn longest_decompressed(value: &[u8]) -> u64 {
     size::walk(value).longest()
 }
 
+/// The [scratch memory](crate::types::codec::Sink::scratch_bytes) for writing a value to a file.
+pub(super) const SCRATCH_BYTES: usize = 1 << 20;
+
 const MAGIC: &[u8; 5] = b"REDIS";
 
 /// The magic of a Valkey 9 file. Three digits follow.

@@ -104,7 +104,7 @@ fn save_keys<W: Write + Seek>(
 ) -> Result<(), FileError> {
     let mut found = 0;
     let mut failure = None;
-    // A value and its encoding are in memory together.
+    // A cold value is loaded as a whole, while the node keeps its own data in memory.
     let most_bytes = match facts.machine_bytes {
         0 => u64::MAX,
         bytes => bytes / 2,

@@ -8,17 +8,30 @@ use crate::dataset::Object;
 use crate::rdb::{CRC64, Dialect};
 use crate::skew::ClockSkew;
 use crate::types::Kind;
-use crate::types::codec::{COMMON, VALKEY_VERSION, string};
+use crate::types::codec::{Buffered, COMMON, VALKEY_VERSION, string};
 
 /// Writes a file. Its RDB version is known only at the end, so the head is rewritten then.
 pub struct FileWriter<W> {
-    out: W,
-    /// The checksum of the bytes after the head, and their number.
-    body: (Digest<'static, u64, Table<16>>, u64),
+    body: Body<W>,
     version: u16,
     buffer: Vec<u8>,
     skew: ClockSkew,
     dialect: Dialect,
+}
+
+/// The output after the head.
+struct Body<W> {
+    out: W,
+    checksum: Digest<'static, u64, Table<16>>,
+    len: u64,
+}
+
+impl<W: Write> Body<W> {
+    fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.checksum.update(bytes);
+        self.len += bytes.len() as u64;
+        self.out.write_all(bytes)
+    }
 }
 
 fn head(version: u16) -> Vec<u8> {
@@ -33,8 +46,11 @@ impl<W: Write + Seek> FileWriter<W> {
     pub fn new(mut out: W, dialect: Dialect) -> io::Result<Self> {
         out.write_all(&head(COMMON))?;
         Ok(Self {
-            out,
-            body: (CRC64.digest(), 0),
+            body: Body {
+                out,
+                checksum: CRC64.digest(),
+                len: 0,
+            },
             version: COMMON,
             buffer: Vec::new(),
             skew: ClockSkew::default(),
@@ -72,7 +88,7 @@ impl<W: Write + Seek> FileWriter<W> {
         self.put()
     }
 
-    /// A key. Fails if the dialect has no encoding for its type, or if its elements were too large to be read.
+    /// A key. Its value is written as it is encoded. Fails if the dialect has no encoding for its type, or if its elements were too large to be read.
     pub fn key(&mut self, key: &[u8], object: &Object<'_>) -> io::Result<()> {
         if (self.dialect, object.kind()) == (Dialect::Valkey, Kind::Array) {
             return Err(io::Error::other(format!(
@@ -90,15 +106,28 @@ impl<W: Write + Seek> FileWriter<W> {
             self.buffer.push(super::EXPIRY_MS);
             self.buffer
                 .extend_from_slice(&self.skew.unix_ms(at_ms).to_le_bytes());
+            self.put()?;
         }
-        let kind_at = self.buffer.len();
-        let version = object.write_rdb_at(key, true, self.dialect, &mut self.buffer);
+        let (body, mut unwritten_key, mut written) = (&mut self.body, Some(key), Ok(()));
+        let mut drain = |bytes: &[u8]| {
+            written = match unwritten_key.take() {
+                // The key goes between the type, which depends on the value, and the value.
+                Some(key) => {
+                    let (kind, value) = bytes.split_at(1);
+                    let mut start = Vec::with_capacity(key.len() + 16);
+                    start.extend_from_slice(kind);
+                    string::write(&mut start, key);
+                    body.put(&start).and_then(|()| body.put(value))
+                }
+                None => body.put(bytes),
+            };
+            written.is_ok()
+        };
+        let mut out = Buffered::new(&mut self.buffer, super::SCRATCH_BYTES, &mut drain);
+        let version = object.write_rdb_at(key, true, self.dialect, &mut out);
+        out.finish();
         self.version = self.version.max(version);
-        // The key goes between the type, which depends on the value, and the value.
-        let mut encoded_key = Vec::new();
-        string::write(&mut encoded_key, key);
-        self.buffer.splice(kind_at + 1..kind_at + 1, encoded_key);
-        self.put()
+        written
     }
 
     /// Ends the file, and returns the flushed output.
@@ -106,7 +135,11 @@ impl<W: Write + Seek> FileWriter<W> {
         self.buffer.push(super::END);
         self.put()?;
         // This CRC is linear and begins at 0. So the checksum is that of the body, XOR that of the head with zeros for a body.
-        let (body, mut left) = self.body;
+        let Body {
+            mut out,
+            checksum,
+            len: mut left,
+        } = self.body;
         let (mut of_head, zeros) = (CRC64.digest(), [0; 4096]);
         of_head.update(&head(self.version));
         while left > 0 {
@@ -114,18 +147,16 @@ impl<W: Write + Seek> FileWriter<W> {
             of_head.update(some);
             left -= some.len() as u64;
         }
-        let checksum = body.finalize() ^ of_head.finalize();
-        self.out.write_all(&checksum.to_le_bytes())?;
-        self.out.seek(SeekFrom::Start(0))?;
-        self.out.write_all(&head(self.version))?;
-        self.out.flush()?;
-        Ok(self.out)
+        let checksum = checksum.finalize() ^ of_head.finalize();
+        out.write_all(&checksum.to_le_bytes())?;
+        out.seek(SeekFrom::Start(0))?;
+        out.write_all(&head(self.version))?;
+        out.flush()?;
+        Ok(out)
     }
 
     fn put(&mut self) -> io::Result<()> {
-        self.body.0.update(&self.buffer);
-        self.body.1 += self.buffer.len() as u64;
-        self.out.write_all(&self.buffer)?;
+        self.body.put(&self.buffer)?;
         self.buffer.clear();
         Ok(())
     }

@@ -29,7 +29,7 @@ pub use sizes::{BloomPlan, TIGHTENING};
 
 use self::blocks::Blocks;
 use super::codec::module::{ModuleReader, ModuleType};
-use super::codec::{self, Dialect};
+use super::codec::{self, Dialect, Sink};
 use super::{Collection, DigestFn, Edit, Encoding, Layout, Parts, ValueDigest};
 use crate::level::Level;
 
@@ -220,11 +220,11 @@ impl<'a> BloomRef<'a> {
         }
     }
 
-    /// Each sub-filter with its bitmap.
-    fn with_bitmaps(self) -> impl Iterator<Item = (SubFilter, Cow<'a, [u8]>)> {
+    /// Each sub-filter with the range of its bitmap.
+    fn with_ranges(self) -> impl Iterator<Item = (SubFilter, Range<usize>)> {
         self.header.sub_filters().scan(0, move |end, sub_filter| {
             let start = std::mem::replace(end, *end + sub_filter.bytes as usize);
-            Some((sub_filter, self.bytes(start..*end)))
+            Some((sub_filter, start..*end))
         })
     }
 }
@@ -287,7 +287,7 @@ impl Collection for Bloom {
         hash(&[filter.header.0, &bitmaps])
     }
 
-    fn write_rdb(filter: BloomRef<'_>, _: Dialect, out: &mut Vec<u8>) -> u16 {
+    fn write_rdb(filter: BloomRef<'_>, _: Dialect, out: &mut dyn Sink) -> u16 {
         rdb::write(filter, out);
         codec::COMMON
     }

@@ -7,8 +7,11 @@
 //!
 //! Valkey's bitmap begins with a version (1 byte), its length (8), the number of hashes (4) and the seed (32), little endian.
 
+use std::ops::Range;
+
 use super::header::{self, EXACT_SIZES, Header, NON_SCALING, OF_VALKEY, WIDE_HASH};
 use super::{BloomRef, MAX_SUB_FILTERS, Seed, SubFilter, ValkeyOptions, WholeBloom, sizes};
+use crate::types::codec::Sink;
 use crate::types::codec::module::{ModuleReader, ModuleType, Writer};
 
 pub(super) const REDIS: ModuleType = ModuleType::new(b"MBbloom--", 4);
@@ -145,7 +148,7 @@ fn split_valkey_bitmap(bytes: &[u8]) -> Option<(u32, Seed, &[u8])> {
 }
 
 /// Appends the RDB type and the value.
-pub(super) fn write(filter: BloomRef<'_>, out: &mut Vec<u8>) {
+pub(super) fn write(filter: BloomRef<'_>, out: &mut dyn Sink) {
     match filter.header.valkey() {
         None => Writer::value(REDIS, out, |writer| write_redis(filter, writer)),
         Some(valkey) => Writer::value(VALKEY, out, |writer| write_valkey(filter, valkey, writer)),
@@ -158,14 +161,14 @@ fn write_redis(filter: BloomRef<'_>, writer: &mut Writer<'_>) {
     writer.unsigned(header.sub_filter_count() as u64);
     writer.unsigned(header.options().into());
     writer.unsigned(header.stored_expansion().into());
-    for (sub_filter, bitmap) in filter.with_bitmaps() {
+    for (sub_filter, bitmap) in filter.with_ranges() {
         writer.unsigned(sub_filter.capacity);
         writer.double(sub_filter.error_rate);
         writer.unsigned(sub_filter.hashes.into());
         writer.double(sub_filter.bits_per_item);
         writer.unsigned(sub_filter.bits);
         writer.unsigned(sub_filter.log2_bits.into());
-        writer.string(&bitmap);
+        write_bitmap(filter, &[], bitmap, writer);
         writer.unsigned(sub_filter.items);
     }
 }
@@ -178,18 +181,28 @@ fn write_valkey(filter: BloomRef<'_>, valkey: ValkeyOptions, writer: &mut Writer
     writer.double(valkey.tightening);
     // Valkey accepts any seed that is marked as random.
     writer.unsigned(1);
-    for (nth, (sub_filter, bitmap)) in (1..).zip(filter.with_bitmaps()) {
+    for (nth, (sub_filter, bitmap)) in (1..).zip(filter.with_ranges()) {
         writer.unsigned(sub_filter.capacity);
         if nth == count {
             writer.unsigned(sub_filter.items);
         }
-        let parts: [&[u8]; 5] = [
+        let head: [&[u8]; 4] = [
             &[VALKEY_BITMAP_VERSION],
             &sub_filter.bytes.to_le_bytes(),
             &sub_filter.hashes.to_le_bytes(),
             &valkey.seed,
-            &bitmap,
         ];
-        writer.string(&parts.concat());
+        write_bitmap(filter, &head.concat(), bitmap, writer);
     }
+}
+
+/// Appends `head` and a range of the bitmaps as one string.
+fn write_bitmap(filter: BloomRef<'_>, head: &[u8], range: Range<usize>, writer: &mut Writer<'_>) {
+    const COPIED_BYTES: usize = 64 << 10;
+    writer.string_from(head.len() + range.len(), &mut |emit| {
+        emit(head);
+        for start in range.clone().step_by(COPIED_BYTES) {
+            emit(&filter.bytes(start..range.end.min(start + COPIED_BYTES)));
+        }
+    });
 }

@@ -21,12 +21,15 @@
 mod lzf;
 pub mod module;
 pub(crate) mod old;
+mod sink;
 pub mod string;
 
 use std::collections::BTreeSet;
 
 use smallvec::SmallVec;
 
+pub(crate) use self::sink::Buffered;
+pub use self::sink::Sink;
 use super::item::Item;
 use super::listpack::ListpackRef;
 
@@ -89,7 +92,7 @@ impl Dialect {
 }
 
 /// Appends an element as a string.
-pub(super) fn write_item(out: &mut Vec<u8>, item: Item<'_>) {
+pub(super) fn write_item(out: &mut dyn Sink, item: Item<'_>) {
     string::write(out, item.bytes(&mut itoa::Buffer::new()));
 }
 

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use super::{MODULE, string};
+use super::{MODULE, Sink, string};
 use crate::level::{self, Level};
 
 pub(crate) const END: u64 = 0;
@@ -115,13 +115,13 @@ fn number(input: &mut &[u8]) -> Option<u64> {
 }
 
 /// Appends the items of a value.
-pub struct Writer<'o>(&'o mut Vec<u8>);
+pub struct Writer<'o>(&'o mut dyn Sink);
 
 impl Writer<'_> {
     /// Appends a whole value, with its RDB type.
     pub fn value<R>(
         module_type: ModuleType,
-        out: &mut Vec<u8>,
+        out: &mut dyn Sink,
         items: impl FnOnce(&mut Writer<'_>) -> R,
     ) -> R {
         out.push(MODULE);
@@ -150,10 +150,21 @@ impl Writer<'_> {
         string::write(self.0, value);
     }
 
-    /// A string of `len` bytes, which is read part by part.
-    pub fn long_string(&mut self, len: usize, read: &mut string::PartFn<'_>) -> crate::Result<()> {
+    /// Like [`Self::string`], for `len` bytes that are not in one buffer.
+    pub fn string_from(&mut self, len: usize, source: &mut string::Source<'_>) {
         self.number(STRING);
-        string::write_parts(self.0, len, read)
+        string::write_from(self.0, len, source);
+    }
+
+    /// Like [`Self::string_from`], but a long string is always compressed in parts, which is much faster for long runs of zeros.
+    pub fn sparse_string(&mut self, len: usize, source: &mut string::Source<'_>) {
+        self.number(STRING);
+        string::write_parts(self.0, len, source);
+    }
+
+    /// See [`Sink::is_closed`].
+    pub fn is_closed(&self) -> bool {
+        self.0.is_closed()
     }
 
     fn number(&mut self, number: u64) {

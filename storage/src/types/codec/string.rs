@@ -3,7 +3,7 @@
 //! The two upper bits of the first byte give the form: `00` a length of 6 bits, `01` of 14, `10` of 32 (low bits 0) or 64 (low bits 1), big
 //! endian, before the bytes themselves; `11` no length but an integer of 8, 16 or 32 bits, little endian, or a compressed string.
 
-use super::lzf;
+use super::{Sink, lzf};
 use crate::types::parse_int;
 
 const LENGTH_32: u8 = 0x80;
@@ -19,20 +19,28 @@ const INT_MAX_BYTES: usize = 11;
 const PLAIN_MAX_BYTES: usize = 20;
 const SAVED_BYTES: usize = 4;
 
-/// Appends a string as Redis writes it with `rdbcompression yes`.
-pub fn write(out: &mut Vec<u8>, value: &[u8]) {
+/// A long string is compressed in parts of this size. Scripts see the result, so another size needs a new level.
+const PART_BYTES: usize = 256 << 10;
+
+/// Passes all bytes of a string to its argument, in slices of any length. It may be called more than once.
+pub type Source<'a> = dyn FnMut(&mut dyn FnMut(&[u8])) + 'a;
+
+/// Appends a string as Redis writes it with `rdbcompression yes`. A string beyond [`Sink::scratch_bytes`] is compressed in parts instead.
+pub fn write(out: &mut dyn Sink, value: &[u8]) {
     if value.len() <= INT_MAX_BYTES
         && let Some(number) = parse_int(value).and_then(|number| i32::try_from(number).ok())
     {
         write_int(out, number);
         return;
     }
+    if needs_parts(out, value.len()) {
+        return write_parts(out, value.len(), &mut |emit| emit(value));
+    }
     if value.len() > PLAIN_MAX_BYTES
+        && !out.is_closed()
         && let Some(compressed) = lzf::compress(value, value.len() - SAVED_BYTES)
     {
-        out.push(COMPRESSED);
-        write_length(out, compressed.len());
-        write_length(out, value.len());
+        write_compressed_head(out, compressed.len(), value.len());
         out.extend_from_slice(&compressed);
         return;
     }
@@ -40,40 +48,86 @@ pub fn write(out: &mut Vec<u8>, value: &[u8]) {
     out.extend_from_slice(value);
 }
 
-/// Fills a buffer with the bytes of a string from a position on.
-pub type PartFn<'a> = dyn FnMut(usize, &mut [u8]) -> crate::Result<()> + 'a;
-
-/// Like [`write`], for a string of `len` bytes that is not in memory as a whole. Compressed parts in a row are a compressed string.
-pub(super) fn write_parts(
-    out: &mut Vec<u8>,
-    len: usize,
-    read: &mut PartFn<'_>,
-) -> crate::Result<()> {
-    const PART_BYTES: usize = 256 << 10;
-    let mut part = vec![0; len.min(PART_BYTES)];
-    if len <= PART_BYTES {
-        return read(0, &mut part).map(|()| write(out, &part));
+/// Like [`write()`], for a string of `len` bytes that is not in one buffer.
+pub(crate) fn write_from(out: &mut dyn Sink, len: usize, source: &mut Source<'_>) {
+    match needs_parts(out, len) {
+        true => write_parts(out, len, source),
+        false => write(out, &gather(len, source)),
     }
-    let (start, mut previous, mut compressed) = (out.len(), Vec::new(), Vec::new());
-    for at in (0..len).step_by(PART_BYTES) {
-        part.truncate(len - at);
-        read(at, &mut part)?;
-        // A long gap is compressed only once.
-        if part != previous {
-            compressed = lzf::compress(&part, 2 * PART_BYTES)
-                .unwrap_or_else(|| unreachable!("LZF adds one byte in 32 at most"));
-            previous.clone_from(&part);
-        }
-        out.extend_from_slice(&compressed);
-    }
-    let mut head = vec![COMPRESSED];
-    write_length(&mut head, out.len() - start);
-    write_length(&mut head, len);
-    out.splice(start..start, head);
-    Ok(())
 }
 
-fn write_int(out: &mut Vec<u8>, number: i32) {
+fn needs_parts(out: &dyn Sink, len: usize) -> bool {
+    len > PART_BYTES && len > out.scratch_bytes()
+}
+
+fn gather(len: usize, source: &mut Source<'_>) -> Vec<u8> {
+    let mut whole = Vec::with_capacity(len);
+    source(&mut |bytes| whole.extend_from_slice(bytes));
+    whole
+}
+
+/// Appends a string of `len` bytes, and never holds more than a part of it. Compressed parts in a row are a compressed string.
+pub(super) fn write_parts(out: &mut dyn Sink, len: usize, source: &mut Source<'_>) {
+    if len <= PART_BYTES {
+        return write(out, &gather(len, source));
+    }
+    if out.is_closed() {
+        return;
+    }
+    // The compressed length comes first. So parts that do not fit into the scratch memory are compressed twice.
+    let (mut kept, mut compressed_len, scratch_bytes) = (Vec::new(), 0, out.scratch_bytes());
+    compress_parts(source, &mut |part| {
+        compressed_len += part.len();
+        match compressed_len <= scratch_bytes {
+            true => kept.extend_from_slice(part),
+            false => kept = Vec::new(),
+        }
+    });
+    if compressed_len <= scratch_bytes {
+        write_compressed_head(out, compressed_len, len);
+        out.extend_from_slice(&kept);
+    } else if compressed_len < len {
+        write_compressed_head(out, compressed_len, len);
+        compress_parts(source, &mut |part| out.extend_from_slice(part));
+    } else {
+        write_length(out, len);
+        source(&mut |bytes| out.extend_from_slice(bytes));
+    }
+}
+
+/// Emits the compressed form of each [`PART_BYTES`] of a string.
+fn compress_parts(source: &mut Source<'_>, emit: &mut dyn FnMut(&[u8])) {
+    let (mut previous, mut compressed) = (Vec::new(), Vec::new());
+    let mut end_part = |part: &mut Vec<u8>| {
+        // A long gap is compressed only once.
+        if *part != previous {
+            compressed = lzf::compress(part, PART_BYTES + PART_BYTES / 16)
+                .unwrap_or_else(|| unreachable!("LZF adds one byte in 32 at most"));
+            previous.clone_from(part);
+        }
+        emit(&compressed);
+        part.clear();
+    };
+    let mut part = Vec::with_capacity(PART_BYTES);
+    source(&mut |mut bytes| {
+        while let Some(rest_of_part) = bytes.split_off(..PART_BYTES - part.len()) {
+            part.extend_from_slice(rest_of_part);
+            end_part(&mut part);
+        }
+        part.extend_from_slice(bytes);
+    });
+    if !part.is_empty() {
+        end_part(&mut part);
+    }
+}
+
+fn write_compressed_head(out: &mut dyn Sink, compressed_len: usize, len: usize) {
+    out.push(COMPRESSED);
+    write_length(out, compressed_len);
+    write_length(out, len);
+}
+
+fn write_int(out: &mut dyn Sink, number: i32) {
     if let Ok(number) = i8::try_from(number) {
         out.push(INT_8);
         out.extend_from_slice(&number.to_le_bytes());
@@ -87,7 +141,7 @@ fn write_int(out: &mut Vec<u8>, number: i32) {
 }
 
 /// Appends a length.
-pub fn write_length(out: &mut Vec<u8>, length: usize) {
+pub fn write_length(out: &mut dyn Sink, length: usize) {
     match length {
         0..0x40 => out.push(length as u8),
         0x40..0x4000 => out.extend_from_slice(&(length as u16 | 0x4000).to_be_bytes()),

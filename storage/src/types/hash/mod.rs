@@ -13,7 +13,7 @@ pub use table::HashTable;
 pub(crate) use table::{expiries_of_meta, expiry_bounds_of_meta, record_without_value};
 
 use super::arena::Element;
-use super::codec::{Dialect, ExpiringField};
+use super::codec::{Dialect, ExpiringField, Sink};
 use super::edit::Edit;
 use super::item::Item;
 use super::kind::Encoding;
@@ -504,7 +504,7 @@ impl Collection for Hash {
         }))
     }
 
-    fn write_rdb(hash: HashRef<'_>, dialect: Dialect, out: &mut Vec<u8>) -> u16 {
+    fn write_rdb(hash: HashRef<'_>, dialect: Dialect, out: &mut dyn Sink) -> u16 {
         rdb::write(out, hash, dialect)
     }
 

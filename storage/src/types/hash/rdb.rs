@@ -2,10 +2,10 @@
 
 use super::HashRef;
 use crate::types::Encoding;
-use crate::types::codec::{self, Dialect, ExpiringField, old, string, write_item};
+use crate::types::codec::{self, Dialect, ExpiringField, Sink, old, string, write_item};
 use crate::types::listpack::ListpackRef;
 
-pub(super) fn write(out: &mut Vec<u8>, hash: HashRef<'_>, dialect: Dialect) -> u16 {
+pub(super) fn write(out: &mut dyn Sink, hash: HashRef<'_>, dialect: Dialect) -> u16 {
     let expiries = hash.iter_expiring().filter_map(|(_, _, at_ms)| at_ms);
     if let Some(earliest_ms) = expiries.min() {
         match dialect {
@@ -28,7 +28,7 @@ pub(super) fn write(out: &mut Vec<u8>, hash: HashRef<'_>, dialect: Dialect) -> u
     codec::COMMON
 }
 
-fn write_expiring_hash(out: &mut Vec<u8>, hash: HashRef<'_>, earliest_ms: u64) {
+fn write_expiring_hash(out: &mut dyn Sink, hash: HashRef<'_>, earliest_ms: u64) {
     out.push(codec::HASH_METADATA);
     out.extend_from_slice(&earliest_ms.to_le_bytes());
     string::write_length(out, hash.len());
@@ -40,7 +40,7 @@ fn write_expiring_hash(out: &mut Vec<u8>, hash: HashRef<'_>, earliest_ms: u64) {
     }
 }
 
-fn write_valkey_hash(out: &mut Vec<u8>, hash: HashRef<'_>) {
+fn write_valkey_hash(out: &mut dyn Sink, hash: HashRef<'_>) {
     out.push(codec::VALKEY_HASH);
     string::write_length(out, hash.len());
     for (field, value, expire_at_ms) in hash.iter_expiring() {

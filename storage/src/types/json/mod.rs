@@ -36,7 +36,7 @@ pub use self::precision::Precision;
 pub use self::print::{Printer, Style, text};
 pub use self::value::{Children, Json, Number, Shape};
 use super::codec::module::ModuleReader;
-use super::codec::{self, Dialect};
+use super::codec::{self, Dialect, Sink};
 use super::{Collection, DigestFn, Edit, Encoding, Layout, ModuleType, Parts, ValueDigest};
 use crate::level::Level;
 
@@ -244,7 +244,7 @@ impl Collection for Document {
         hash(&[&text(root)])
     }
 
-    fn write_rdb(root: Json<'_>, _: Dialect, out: &mut Vec<u8>) -> u16 {
+    fn write_rdb(root: Json<'_>, _: Dialect, out: &mut dyn Sink) -> u16 {
         rdb::write(root, out);
         codec::COMMON
     }

@@ -3,6 +3,9 @@
 use super::packed;
 use super::value::{Json, Number, Shape};
 
+/// [`emit_text`] passes its text on when it has this many bytes.
+const STREAMED_BYTES: usize = 16 << 10;
+
 /// White space. The default is no white space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Style<'a> {
@@ -46,6 +49,13 @@ pub fn text(value: Json<'_>) -> Vec<u8> {
     let mut printer = Printer::new(Style::default(), usize::MAX);
     printer.value(value);
     printer.out
+}
+
+/// Passes the [`text`] of a value to `emit`, in parts.
+pub(super) fn emit_text(value: Json<'_>, emit: &mut dyn FnMut(&[u8])) {
+    let mut printer = Printer::new(Style::default(), usize::MAX);
+    printer.stream(value, emit);
+    emit(&printer.out);
 }
 
 impl<'a> Printer<'a> {
@@ -240,6 +250,11 @@ impl<'a> Printer<'a> {
             return self.plain_string(text);
         }
         self.out.push(b'"');
+        self.escaped(text);
+        self.out.push(b'"');
+    }
+
+    fn escaped(&mut self, text: &[u8]) {
         for &byte in text {
             match byte {
                 b'"' | b'\\' => self.out.extend([b'\\', byte]),
@@ -252,6 +267,41 @@ impl<'a> Printer<'a> {
                 _ => self.out.push(byte),
             }
         }
+    }
+
+    /// Like [`Self::value`], but moves the text to `emit` as it grows.
+    fn stream(&mut self, value: Json<'_>, emit: &mut dyn FnMut(&[u8])) {
+        match value.shape() {
+            Shape::String(text) => self.stream_string(text, emit),
+            Shape::Array => self.enclose(*b"[]", value.children(), |printer, (_, child)| {
+                printer.stream(child, emit);
+            }),
+            Shape::Object => self.enclose(*b"{}", value.children(), |printer, (name, child)| {
+                printer.stream_string(name, emit);
+                printer.colon();
+                printer.stream(child, emit);
+            }),
+            _ => self.any_child(value),
+        }
+        self.emit_if_long(emit);
+    }
+
+    fn stream_string(&mut self, text: &[u8], emit: &mut dyn FnMut(&[u8])) {
         self.out.push(b'"');
+        for part in text.chunks(STREAMED_BYTES) {
+            match packed::needs_escape(part) {
+                true => self.escaped(part),
+                false => self.out.extend_from_slice(part),
+            }
+            self.emit_if_long(emit);
+        }
+        self.out.push(b'"');
+    }
+
+    fn emit_if_long(&mut self, emit: &mut dyn FnMut(&[u8])) {
+        if self.out.len() >= STREAMED_BYTES {
+            emit(&self.out);
+            self.out.clear();
+        }
     }
 }

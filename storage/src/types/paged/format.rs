@@ -4,7 +4,7 @@ use super::{ELEMENT_BYTES, Paged, Pages, PagesMut};
 use crate::Result;
 use crate::level::Level;
 use crate::types::codec::module::ModuleReader;
-use crate::types::codec::{self, Dialect};
+use crate::types::codec::{self, Dialect, Sink};
 use crate::types::relations::Relations;
 use crate::types::{
     Collection, DigestFn, Encoding, Kind, Large, Layout, ModuleType, Parts, ValueDigest,
@@ -22,8 +22,8 @@ pub struct Format {
     pub kind: Kind,
     /// The ids of the RDB encodings that `read` takes. Empty for arrays, which have an RDB type of their own.
     pub module_types: &'static [ModuleType],
-    /// Appends the RDB type and the value. Returns the RDB version that a reader must know.
-    pub write: fn(Pages<'_>, &mut Vec<u8>) -> Result<u16>,
+    /// Appends the RDB type and the value, without holding the whole encoding. Returns the RDB version that a reader must know.
+    pub write: fn(Pages<'_>, &mut dyn Sink) -> Result<u16>,
     /// Decodes what follows the RDB type into an empty value. `None` if it is damaged. Clients send these bytes, so it checks all that
     /// commands rely on.
     pub read: fn(&mut &[u8], &mut PagesMut<'_>) -> Option<()>,
@@ -77,7 +77,7 @@ pub struct WholePages {
 #[derive(Default)]
 pub(crate) struct PagedAs<const CODE: u8>(pub(crate) Box<Paged>);
 
-fn write_rdb(code: u8, value: &Paged, out: &mut Vec<u8>) -> u16 {
+fn write_rdb(code: u8, value: &Paged, out: &mut dyn Sink) -> u16 {
     let format = Kind::from_code(code).and_then(Format::of);
     match format.map(|format| (format.write)(value.pages(), out)) {
         Some(Ok(version)) => version,
@@ -142,7 +142,7 @@ impl<const CODE: u8> Collection for PagedAs<CODE> {
         hash(&[&encoded])
     }
 
-    fn write_rdb(value: &Paged, _: Dialect, out: &mut Vec<u8>) -> u16 {
+    fn write_rdb(value: &Paged, _: Dialect, out: &mut dyn Sink) -> u16 {
         write_rdb(CODE, value, out)
     }
 

@@ -33,7 +33,7 @@ pub use node::Entry;
 pub(crate) use part::{AbsentNodes, NodeSummary, TrimmedRun};
 pub use trim::{References, Trimmed};
 
-use super::codec::Dialect;
+use super::codec::{Dialect, Sink};
 use super::edit::Edit;
 use super::kind::Encoding;
 use super::table::TableOrder;
@@ -578,7 +578,7 @@ impl Collection for Stream {
         all
     }
 
-    fn write_rdb(stream: StreamRef<'_>, dialect: Dialect, out: &mut Vec<u8>) -> u16 {
+    fn write_rdb(stream: StreamRef<'_>, dialect: Dialect, out: &mut dyn Sink) -> u16 {
         rdb::write(out, stream, dialect)
     }
 

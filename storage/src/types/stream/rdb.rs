@@ -22,7 +22,7 @@ use std::sync::Arc;
 use super::idmp::Idmp;
 use super::{Consumer, Group, IdmpWindow, Pending, StreamId, StreamLog, StreamRef, load};
 use crate::level::{Level, NEWEST, REDIS_8};
-use crate::types::codec::{COMMON, Dialect, string};
+use crate::types::codec::{COMMON, Dialect, Sink, string};
 
 pub(crate) const STREAM: u8 = 15;
 pub(crate) const STREAM_2: u8 = 19;
@@ -52,7 +52,7 @@ impl StreamRef<'_> {
 }
 
 /// Appends type and value. Returns the RDB version that a reader must know.
-pub(crate) fn write(out: &mut Vec<u8>, stream: StreamRef<'_>, dialect: Dialect) -> u16 {
+pub(crate) fn write(out: &mut dyn Sink, stream: StreamRef<'_>, dialect: Dialect) -> u16 {
     let newer = stream.newer_type().filter(|_| dialect == Dialect::Redis);
     let (kind, version) = newer.unwrap_or((STREAM_2, COMMON));
     out.push(kind);
@@ -71,7 +71,7 @@ pub(crate) fn write(out: &mut Vec<u8>, stream: StreamRef<'_>, dialect: Dialect) 
 }
 
 /// Appends type and value of a stream with the same groups and producers, and without an entry ever added.
-pub(crate) fn write_without_entries(out: &mut Vec<u8>, stream: StreamRef<'_>) {
+pub(crate) fn write_without_entries(out: &mut dyn Sink, stream: StreamRef<'_>) {
     let kind = stream.newer_type().map_or(STREAM_3, |(kind, _)| kind);
     out.push(kind);
     string::write_length(out, 0);
@@ -84,7 +84,7 @@ pub(crate) fn write_without_entries(out: &mut Vec<u8>, stream: StreamRef<'_>) {
 }
 
 /// The groups, and the producers if the type has them.
-fn write_readers_and_writers(out: &mut Vec<u8>, stream: StreamRef<'_>, kind: u8) {
+fn write_readers_and_writers(out: &mut dyn Sink, stream: StreamRef<'_>, kind: u8) {
     string::write_length(out, stream.groups().len());
     for (name, group) in stream.groups() {
         string::write(out, name);
@@ -109,7 +109,7 @@ fn write_readers_and_writers(out: &mut Vec<u8>, stream: StreamRef<'_>, kind: u8)
     string::write_length(out, stream.duplicates() as usize);
 }
 
-fn write_group(out: &mut Vec<u8>, group: &Group, kind: u8) {
+fn write_group(out: &mut dyn Sink, group: &Group, kind: u8) {
     write_id(out, group.last_id);
     string::write_length(
         out,
@@ -146,7 +146,7 @@ fn write_group(out: &mut Vec<u8>, group: &Group, kind: u8) {
     }
 }
 
-fn write_raw_ids<'a>(out: &mut Vec<u8>, ids: impl ExactSizeIterator<Item = &'a StreamId>) {
+fn write_raw_ids<'a>(out: &mut dyn Sink, ids: impl ExactSizeIterator<Item = &'a StreamId>) {
     string::write_length(out, ids.len());
     for &id in ids {
         out.extend_from_slice(&id.to_bytes());
@@ -154,7 +154,7 @@ fn write_raw_ids<'a>(out: &mut Vec<u8>, ids: impl ExactSizeIterator<Item = &'a S
 }
 
 /// As two lengths.
-fn write_id(out: &mut Vec<u8>, id: StreamId) {
+fn write_id(out: &mut dyn Sink, id: StreamId) {
     string::write_length(out, id.ms as usize);
     string::write_length(out, id.seq as usize);
 }

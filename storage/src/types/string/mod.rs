@@ -10,7 +10,7 @@ pub(crate) use chunks::{CHUNK_BYTES, len_of_meta, numbers};
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::codec::{self, Dialect};
+use super::codec::{self, Dialect, Sink};
 use super::edit::Edit;
 use super::kind::Encoding;
 use super::{Collection, DigestFn, Layout, Parts, ValueDigest};
@@ -239,9 +239,14 @@ impl Collection for StringValue {
         hash(&[&string.bytes()])
     }
 
-    fn write_rdb(string: StringRef<'_>, _: Dialect, out: &mut Vec<u8>) -> u16 {
+    fn write_rdb(string: StringRef<'_>, _: Dialect, out: &mut dyn Sink) -> u16 {
         out.push(codec::STRING);
-        codec::string::write(out, &string.bytes());
+        match string {
+            StringRef::Flat(bytes) => codec::string::write(out, bytes),
+            StringRef::Chunks(_) => codec::string::write_from(out, string.len(), &mut |emit| {
+                string.slices(0..string.len()).for_each(emit);
+            }),
+        }
         codec::COMMON
     }
 

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 pub use self::matching::fold;
 use super::codec::module::{ModuleReader, ModuleType};
-use super::codec::{self, Dialect};
+use super::codec::{self, Dialect, Sink};
 use super::{
     Collection, DigestFn, Edit, Elements, Encoding, Large, Layout, Missing, Parts, Size,
     ValueDigest, check_len, count_absent, digest, split_key, unordered,
@@ -288,7 +288,7 @@ impl Collection for Suggestions {
         )
     }
 
-    fn write_rdb(all: &Self, _: Dialect, out: &mut Vec<u8>) -> u16 {
+    fn write_rdb(all: &Self, _: Dialect, out: &mut dyn Sink) -> u16 {
         rdb::write(all, out);
         codec::COMMON
     }

@@ -1,6 +1,7 @@
 //! Suggestions in RDB's encoding: their number, and for each its string, score and payload. Strings and payloads end with a zero byte.
 
 use super::{DecodedSuggestion, MAX_TEXT_BYTES, Suggestions};
+use crate::types::codec::Sink;
 use crate::types::codec::module::{ModuleReader, ModuleType, Writer};
 
 /// Older versions of Redis's module read only this one.
@@ -9,7 +10,7 @@ pub(super) const PLAIN: ModuleType = ModuleType::new(b"trietype0", 1);
 pub(super) const WITH_COUNTS: ModuleType = ModuleType::new(b"trietype0", 2);
 
 /// The oldest comes first, so a copy breaks ties alike.
-pub(super) fn write(all: &Suggestions, out: &mut Vec<u8>) {
+pub(super) fn write(all: &Suggestions, out: &mut dyn Sink) {
     let mut all = Vec::from_iter(all.iter());
     all.sort_unstable_by_key(|it| it.serial);
     Writer::value(PLAIN, out, |writer| {

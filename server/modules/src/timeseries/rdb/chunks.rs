@@ -34,6 +34,9 @@ pub(super) fn write(
     let (chunks, mut part) = (count.div_ceil(each).max(1), Vec::new());
     out.unsigned(chunks);
     for nth in 0..chunks {
+        if out.is_closed() {
+            break;
+        }
         part.clear();
         for _ in 0..each.min(count - nth * each) {
             part.extend(samples.next()?);

@@ -110,6 +110,6 @@ pub(crate) fn effects(
     _: &mut Txn<'_>,
     effects: &mut Effects,
 ) -> storage::Result<()> {
-    effects.reserve(usize::MAX / 2);
+    effects.require_full_sync();
     Ok(())
 }

@@ -16,8 +16,8 @@ mod rules;
 
 use storage::Result;
 use storage::types::ModuleType;
-use storage::types::codec::COMMON;
 use storage::types::codec::module::{ModuleReader, Writer};
+use storage::types::codec::{COMMON, Sink};
 use storage::types::paged::{Format, Pages, PagesMut};
 
 use super::labels::relations::RELATIONS;
@@ -57,7 +57,7 @@ pub(super) fn write(
     pages: Pages<'_>,
     name: &[u8],
     with_links: bool,
-    out: &mut Vec<u8>,
+    out: &mut dyn Sink,
 ) -> Result<u16> {
     let series = Series::new(pages);
     let links = if with_links {
@@ -82,7 +82,7 @@ fn write_part(
     name: &[u8],
     links: &Links,
     (samples, count): (&mut Samples<'_>, u64),
-    out: &mut Vec<u8>,
+    out: &mut dyn Sink,
 ) -> Result<()> {
     let header = &series.header;
     Writer::value(NEWEST, out, |out| {
