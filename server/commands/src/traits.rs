@@ -62,6 +62,17 @@ pub struct NewerForm {
     pub is_used: fn(&[&[u8]]) -> bool,
 }
 
+/// How the array reply of a write shows that one of its items was not written. Replication from Redis stops at such a write.
+#[derive(Clone, Copy, Debug)]
+pub enum ItemFailure {
+    /// By an error at any depth.
+    Error,
+    /// By an error, or by the integer -1, which stands for this message.
+    MinusOne(&'static str),
+    /// Never. Any server with the same data returns the same nested errors and makes the same changes, so no write is lost.
+    Never,
+}
+
 /// A test of a command's arguments, the name first.
 pub type ArgsTest = fn(&[&[u8]]) -> bool;
 
@@ -137,6 +148,8 @@ pub struct Traits {
     pub waits_on_purpose: bool,
     /// Its reply differs between replicas.
     pub is_local: bool,
+    /// How its reply shows that a part of it has failed.
+    pub item_failure: ItemFailure,
     /// Its forms that need a higher level than its row.
     pub newer_form: Option<&'static NewerForm>,
 }
@@ -177,6 +190,7 @@ impl Traits {
         ends_waits: false,
         waits_on_purpose: false,
         is_local: false,
+        item_failure: ItemFailure::Error,
         newer_form: None,
     };
 }
@@ -192,6 +206,12 @@ impl<H: Copy> Command<H> {
     /// See [`Traits::is_local`].
     pub const fn local(mut self) -> Self {
         self.traits.is_local = true;
+        self
+    }
+
+    /// See [`Traits::item_failure`].
+    pub const fn item_failure(mut self, failure: ItemFailure) -> Self {
+        self.traits.item_failure = failure;
         self
     }
 

@@ -15,6 +15,7 @@ mod load;
 mod moves;
 mod newer_forms;
 mod newer_streams;
+mod partial_failures;
 mod payloads;
 mod private;
 mod random;

@@ -354,6 +354,7 @@ fn commands_that_cannot_be_executed_are_not_skipped() {
     for (command, advice) in [
         ("GRAPH.QUERY a b", "a module"),
         ("INCR list", "WRONGTYPE"),
+        ("TS.MADD list 1 1", "not a TSDB key"),
         ("SELECT 16", "there are 16"),
     ] {
         let mut log = BytesMut::new();

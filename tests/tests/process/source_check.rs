@@ -314,6 +314,19 @@ fn unsupported_data_is_an_obstacle() {
 }
 
 #[test]
+fn unknown_defaults_of_time_series_are_a_warning() {
+    let source = Imitation::start(vec![
+        ("MODULE LIST", array([words("name timeseries")])),
+        ("CONFIG GET", words("")),
+    ]);
+    let (server, _dir) = start(&[]);
+    assert_has(
+        &check(&server, source.port, "0"),
+        &["warning modules: does not report its defaults for time series"],
+    );
+}
+
+#[test]
 fn bloom_filters_of_redis_and_valkey_are_supported() {
     let (server, _dir) = start(&[]);
     for name in ["MBbloom--", "bloomfltr"] {

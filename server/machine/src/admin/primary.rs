@@ -6,6 +6,7 @@
 //!
 //! From [`EXACT_LINK`] on, a failed command *stops* the link. No later command is executed, and only REPLICAOF with a new copy starts the
 //! link again. Below that level the rest of the entry is executed, as on older members, and the leader stops the link.
+//! The same applies to a command that [fails in part](Call::failed_item), with [`PARTIAL_FAILURES`] as the level.
 //!
 //! The stream's commands stop early, outside a transaction, when the log entry is [full](crate::memory::bounds). The position shows where.
 //!
@@ -18,10 +19,12 @@ use base::notify::pubsub::Space;
 use commands::args::Args;
 use commands::budget;
 use commands::key::db_index;
+use commands::number::parse_usize;
+use commands::traits::ItemFailure;
 use resp::{Protocol, Writer};
 use storage::dataset::slot_of;
 use storage::ids::DbIndex;
-use storage::level::{EXACT_LINK, Level};
+use storage::level::{EXACT_LINK, Level, PARTIAL_FAILURES};
 use storage::proto::command::{PrimaryAction, ReplicationEntry, Request};
 use storage::proto::store::{Handover, LinkState, Primary};
 
@@ -67,12 +70,45 @@ impl<'a> Replicated<'a> {
 impl Call<'_> {
     /// A message for operators: this command of a primary has failed with `error`. It shows no values.
     pub fn describe_failure(&self, error: &[u8]) -> String {
+        self.describe_item_failure(0, error)
+    }
+
+    /// The position and the error of the first failed item in this command's array reply, which must be in RESP2.
+    pub fn failed_item<'r>(&self, reply: &'r [u8]) -> Option<(usize, &'r [u8])> {
+        let minus_one = match self.command.traits.item_failure {
+            _ if !reply.starts_with(b"*") => return None,
+            ItemFailure::Never => return None,
+            ItemFailure::Error => None,
+            ItemFailure::MinusOne(error) => Some(error.as_bytes()),
+        };
+        let mut items = first_lines(reply).skip(1).enumerate();
+        items.find_map(|(nth, line)| match line {
+            [b'-', error @ ..] => Some((nth, error)),
+            b":-1" => Some((nth, minus_one?)),
+            _ => None,
+        })
+    }
+
+    fn describe_item_failure(&self, nth: usize, error: &[u8]) -> String {
         let name = self.command.spec.name.to_uppercase().replace('|', " ");
-        let key = self.keys().next();
+        // Each item of TS.MADD has its own key. The items of other commands share one.
+        let key = self.keys().nth(nth).or_else(|| self.keys().next());
         let key = key.map_or(String::new(), |key| format!(" of \"{}\"", shown(key)));
         let error = shown(error.trim_ascii_end());
         format!("{name}{key} fails here with \"{error}\"")
     }
+}
+
+/// The first line of each frame of a RESP2 reply, nested frames included. The contents of bulk strings are skipped.
+fn first_lines(mut reply: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let end = reply.iter().position(|byte| *byte == b'\n')?;
+        let line = reply.split_off(..=end)?.trim_ascii_end();
+        if let Some(len) = line.strip_prefix(b"$").and_then(parse_usize) {
+            reply.split_off(..len + 2)?;
+        }
+        Some(line)
+    })
 }
 
 fn shown(bytes: &[u8]) -> String {
@@ -85,6 +121,8 @@ fn shown(bytes: &[u8]) -> String {
 struct Failures {
     count: u64,
     first: Option<String>,
+    /// The first partial failure below [`PARTIAL_FAILURES`]. It appears only in the reply, because older members do not notice it.
+    unrecorded: Option<String>,
 }
 
 /// Where a replication entry has stopped early.
@@ -104,18 +142,33 @@ impl Failures {
         ));
     }
 
-    /// Counts a failed `call`, which came after `writes_before` writes of its transaction.
-    fn add(&mut self, call: &Call<'_>, error: &[u8], writes_before: usize) {
+    /// Counts a failed command, which came after `writes_before` writes of its transaction.
+    fn add(&mut self, failure: String, writes_before: usize) {
         self.count += 1;
-        self.first.get_or_insert_with(|| {
-            let failure = call.describe_failure(error);
-            match writes_before {
-                0 => failure,
-                writes => format!(
-                    "{failure}, so the copy has only the first {writes} writes of a transaction"
-                ),
-            }
+        self.first.get_or_insert_with(|| match writes_before {
+            0 => failure,
+            writes => format!(
+                "{failure}, so the copy has only the first {writes} writes of a transaction"
+            ),
         });
+    }
+
+    /// Notes a failure in the reply to `call`. Returns whether the entry ends here.
+    fn check(&mut self, call: &Call<'_>, reply: &[u8], writes_before: usize, level: Level) -> bool {
+        if let Some(error) = reply.strip_prefix(b"-") {
+            self.add(call.describe_failure(error), writes_before);
+            return level >= EXACT_LINK;
+        }
+        let Some((nth, error)) = call.failed_item(reply) else {
+            return false;
+        };
+        let failure = call.describe_item_failure(nth, error);
+        if level < PARTIAL_FAILURES {
+            self.unrecorded.get_or_insert(failure);
+            return false;
+        }
+        self.add(failure, writes_before);
+        true
     }
 }
 
@@ -333,7 +386,8 @@ impl Execution<'_, '_> {
                         self.txn.expiry_ms(),
                         self.txn.series_defaults(),
                     )? {
-                        failures.add(&call, LINKED.as_bytes(), executed_writes.unwrap_or(0));
+                        let failure = call.describe_failure(LINKED.as_bytes());
+                        failures.add(failure, executed_writes.unwrap_or(0));
                         break;
                     }
                     reply.clear();
@@ -347,11 +401,9 @@ impl Execution<'_, '_> {
                     if !is_refused(checked, &mut out)? {
                         call.apply(&mut self.txn, &context, &mut out)?;
                     }
-                    if let Some(error) = reply.strip_prefix(b"-") {
-                        failures.add(&call, error, executed_writes.unwrap_or(0));
-                        if self.txn.level() >= EXACT_LINK {
-                            break;
-                        }
+                    let writes_before = executed_writes.unwrap_or(0);
+                    if failures.check(&call, &reply, writes_before, self.txn.level()) {
+                        break;
                     }
                     executed_writes = executed_writes.map(|writes| writes + 1);
                 }
@@ -364,7 +416,7 @@ impl Execution<'_, '_> {
             }
         }
         self.txn.suspend_expiry(false);
-        if let Some(error) = &failures.first {
+        if let Some(error) = failures.first.as_ref().or(failures.unrecorded.as_ref()) {
             Writer::new(&mut self.replies, Protocol::Resp2).error(error);
         }
         Ok((failures, stop))

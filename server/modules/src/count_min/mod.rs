@@ -13,6 +13,7 @@ use commands::effects::rules;
 use commands::error::CommandResult;
 use commands::key_specs::{INSERT, INSPECT, MODIFY, READ, UPDATE};
 use commands::spec::{DataCommand, Group};
+use commands::traits::ItemFailure;
 use resp::Writer;
 use storage::dataset::Txn;
 use storage::types::Kind;
@@ -54,6 +55,8 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
         .fast(),
     DataCommand::write(docs::INCRBY, -4, GROUP, &[MODIFY], incrby)
         .effects(rules::same)
+        // A counter that overflows stays at its maximum on every server.
+        .item_failure(ItemFailure::Never)
         .cost(COUNTING)
         .deny_oom(),
     // Redis does not declare the sources as keys. Routing and permissions need them.

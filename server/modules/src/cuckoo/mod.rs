@@ -12,7 +12,7 @@ use commands::effects::rules;
 use commands::error::{CommandError, CommandResult};
 use commands::key_specs::{DELETE, INSERT, INSPECT, READ, UPDATE};
 use commands::spec::{DataCommand, Group};
-use commands::traits::Time;
+use commands::traits::{ItemFailure, Time};
 use storage::dataset::View;
 use storage::types::Kind;
 
@@ -51,10 +51,12 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
         .deny_oom(),
     DataCommand::write(docs::INSERT, -4, GROUP, &[INSERT], write::insert::<false>)
         .effects(rules::same)
+        .item_failure(ItemFailure::MinusOne(write::FULL))
         .cost(ADDING)
         .deny_oom(),
     DataCommand::write(docs::INSERTNX, -4, GROUP, &[INSERT], write::insert::<true>)
         .effects(rules::same)
+        .item_failure(ItemFailure::MinusOne(write::FULL))
         .cost(ADDING)
         .deny_oom(),
     DataCommand::write(docs::DEL, 3, GROUP, &[DELETE], write::del)

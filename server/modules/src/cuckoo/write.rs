@@ -17,6 +17,8 @@ const MAX_CAPACITY: i64 = 1 << 30;
 /// A filter with this many sub-filters takes no more items: Redis's default for `cf-max-expansions`.
 const MAX_EXPANSIONS: u64 = 32;
 
+pub(super) const FULL: &str = "Filter is full";
+
 const TOO_LARGE: &str = "ERR Insufficient memory to create filter: the limit is 512 MB";
 
 /// CF.RESERVE key capacity [BUCKETSIZE size] [MAXITERATIONS iterations] [EXPANSION expansion]
@@ -168,7 +170,7 @@ pub(super) fn add<const NX: bool>(
     };
     let mut outcome = Outcome::Full;
     insertion.run(ctx.txn, &mut |it| outcome = it)?;
-    require(outcome != Outcome::Full, "Filter is full")?;
+    require(outcome != Outcome::Full, FULL)?;
     out.boolean(outcome == Outcome::Added);
     Ok(())
 }

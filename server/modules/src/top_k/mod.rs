@@ -16,6 +16,7 @@ use commands::error::{CommandError, CommandResult};
 use commands::key_specs::{INSERT, INSPECT, MODIFY, READ};
 use commands::number::parse_usize;
 use commands::spec::{DataCommand, Group};
+use commands::traits::ItemFailure;
 use resp::Writer;
 use storage::dataset::View;
 use storage::types::Kind;
@@ -59,6 +60,8 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
         .deny_oom(),
     DataCommand::write(docs::INCRBY, -4, GROUP, &[MODIFY], incrby)
         .effects(rules::same)
+        // A bad increment ends the command at the same item on every server.
+        .item_failure(ItemFailure::Never)
         .cost(Cost::Of(incrby_cost))
         .deny_oom(),
     DataCommand::read(docs::QUERY, -3, GROUP, &[READ], query).cost(QUERYING),

@@ -22,7 +22,7 @@ pub mod coordinator;
 mod driver;
 pub mod flush;
 mod remote;
-pub(crate) mod replies;
+pub mod replies;
 mod routed_command;
 mod running_script;
 mod script_reach;

@@ -1,7 +1,7 @@
 //! Finds where each reply ends in a sequence of encoded replies.
 
 /// The replies in `encoded`, which this process or another node has written. A truncated rest counts as one reply.
-pub(crate) fn iter(encoded: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub fn iter(encoded: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = encoded;
     std::iter::from_fn(move || {
         if rest.is_empty() {

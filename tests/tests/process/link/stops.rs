@@ -91,6 +91,16 @@ fn commands_that_need_their_keys_pass_in_a_transaction() {
 }
 
 #[test]
+fn a_rejected_sample_stops_the_link() {
+    let (primary, (node, _dir)) = (Primary::start(), node());
+    let copy = &mut node.client();
+    follow(copy, &primary);
+    primary.write("TS.CREATE orders; TS.MADD orders 1 1; TS.MADD orders 1 1");
+    let error = stop_of(copy);
+    assert!(error.contains("TS.MADD of \"orders\""), "{error}");
+}
+
+#[test]
 fn half_a_transaction_is_reported() {
     let (primary, (node, _dir)) = (Primary::start(), node());
     let copy = &mut node.client();

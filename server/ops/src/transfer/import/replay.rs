@@ -13,8 +13,8 @@ use anyhow::{Context, bail};
 use base::os::allocator;
 use base::os::folders::remove_if_there;
 use machine::{Call, framing};
+use node::route::replies;
 use node::services::imports::ImportTotals;
-use resp::{Frame, FrameDecoder};
 use storage::ids::{DB_COUNT, DbIndex, LogIndex};
 use storage::proto::command::SeriesDefaults;
 use storage::rdb::file::{FileHead, FileReader};
@@ -169,20 +169,21 @@ impl Replay {
         ended.map_err(|_| anyhow::anyhow!("the import's thread panicked"))?
     }
 
-    /// Executes commands, and checks the replies.
+    /// Executes commands, and checks the replies. A command that fails in part counts as failed.
     fn execute(&mut self, batch: CommandGroup) -> anyhow::Result<()> {
         let commands = batch.commands.freeze();
         let replies = self.scratch.execute(batch.db, commands.clone())?;
-        let mut decoder = FrameDecoder::new();
-        decoder.push(&replies);
+        let mut replies = replies::iter(&replies);
         for (args, at) in framing::iter(&commands).zip(batch.positions) {
-            let reply = decoder.next_frame().ok().flatten();
-            let Frame::Error(text) = reply.context("a reply is missing")? else {
+            let (args, reply) = (args?, replies.next().context("a reply is missing")?);
+            let call = Call::find(&args);
+            let of_item = || Some(call?.failed_item(reply)?.1);
+            let Some(error) = reply.strip_prefix(b"-").or_else(of_item) else {
                 continue;
             };
-            let (args, text) = (args?, String::from_utf8_lossy(&text));
+            let text = String::from_utf8_lossy(error.trim_ascii_end());
             // Redis logs a whole script, even if it failed after its first write.
-            if !Call::find(&args).is_some_and(|call| call.runs_script()) {
+            if !call.is_some_and(|call| call.runs_script()) {
                 bail!(
                     "the command at byte {at}, {}, fails: {text}. {AS_KEYS}",
                     args[0].escape_ascii()

@@ -280,10 +280,12 @@ fn module_defaults(check: &mut Check<'_>, modules: &[String]) {
         if !modules.iter().any(|name| name == module) {
             continue;
         }
+        let mut is_reported = false;
         let differing = listed(defaults.split(' ').filter_map(|default| {
             let (name, own) = default.split_once('=')?;
             let reply = check.source.list(&["CONFIG", "GET", name]).ok()?;
             let theirs = reply.get(1)?.as_str();
+            is_reported = true;
             let theirs = theirs.filter(|it| !it.is_empty() || name == "ts-compaction-policy")?;
             let is_same =
                 theirs == own || theirs.parse::<f64>().is_ok_and(|it| own.parse() == Ok(it));
@@ -294,6 +296,13 @@ fn module_defaults(check: &mut Check<'_>, modules: &[String]) {
             check.report.warning(
                 format!("the source has other defaults for {what}: {differing}"),
                 format!("Keys that rely on them differ here, also during the copy. {advice}."),
+            );
+        }
+        // The module of Redis Stack has no directives. Other defaults for series change or drop samples, often without an error.
+        if !is_reported && module == SERIES_MODULE {
+            check.report.warning(
+                "the source does not report its defaults for time series",
+                "Look at the arguments of its loadmodule line, and set the same ts-* directives here before the copy begins.",
             );
         }
     }
