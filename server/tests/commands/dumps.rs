@@ -1,4 +1,4 @@
-//! Serializing a value of any type streams, or is charged to the memory budget.
+//! Serializing a value of any type streams, or is charged to the memory budget. RESTORE never loses a key to a long TTL.
 
 use std::io::Cursor;
 
@@ -6,7 +6,7 @@ use machine::Call;
 use resp::Frame;
 use storage::dataset::{NodeLimits, Object};
 use storage::ids::{DbIndex, FIRST_REGION};
-use storage::level::{BUDGETED_DUMPS, Level, NEWEST};
+use storage::level::{BUDGETED_DUMPS, LONGEST_TTLS, Level, NEWEST};
 use storage::random;
 use storage::rdb::file::{FileReader, FileWriter};
 use storage::rdb::{self, Dialect, Value};
@@ -231,5 +231,18 @@ fn a_long_string_is_compressed_in_parts_unless_that_enlarges_it() {
         });
         assert!(out.0.len() < max_bytes, "{} bytes", out.0.len());
         assert!(ModuleReader::new(&mut &out.0[1..]).unwrap().string() == Some(string));
+    }
+}
+
+#[test]
+fn an_overflowing_ttl_deletes_the_key_only_below_the_level() {
+    let (payload, ttl) = (rdb::dump_string(b"new"), i64::MAX.to_string());
+    let restore: [&[u8]; 5] = [b"RESTORE", b"k", ttl.as_bytes(), &payload, b"REPLACE"];
+    let mut replica = Replica::new(FIRST_REGION);
+    for (level, is_kept) in [(Level(LONGEST_TTLS.0 - 1), false), (LONGEST_TTLS, true)] {
+        replica.run(level, UNLIMITED, &["SET", "k", "old"]);
+        assert_eq!(replica.run(level, UNLIMITED, &restore).is_error(), is_kept);
+        let value = replica.run(level, UNLIMITED, &["GET", "k"]);
+        assert_eq!(value.as_str(), is_kept.then_some("old"));
     }
 }

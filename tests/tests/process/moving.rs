@@ -105,6 +105,18 @@ fn migrate_loses_no_write_that_comes_meanwhile() {
 }
 
 #[test]
+fn migrate_keeps_the_latest_expiry() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [source, target] =
+        ["source", "target"].map(|name| Server::start(&dir.path().join(name), &[]));
+    let (from, to) = (&mut source.client(), &mut target.client());
+    say(from, &format!("SET k v PXAT {}", i64::MAX));
+    let migrate = format!("MIGRATE 127.0.0.1 {} k 0 60000", target.port());
+    assert_eq!(say(from, &migrate), "OK");
+    assert_eq!(say(to, "PEXPIRETIME k"), i64::MAX.to_string());
+}
+
+#[test]
 fn wait_counts_a_replica_when_it_has_the_write() {
     let dir = tempfile::tempdir().expect("a directory");
     let [source, copy] = ["source", "copy"].map(|name| Server::start(&dir.path().join(name), &[]));

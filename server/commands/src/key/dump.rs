@@ -2,7 +2,7 @@
 
 use resp::Writer;
 use storage::dataset::{Object, SpeculativeEffect, Txn, View};
-use storage::level::BUDGETED_DUMPS;
+use storage::level::{BUDGETED_DUMPS, LONGEST_TTLS};
 use storage::rdb;
 use storage::types::Kind;
 use storage::types::relations::Relations;
@@ -11,6 +11,7 @@ use crate::args::Args;
 use crate::budget::{self, Budget};
 use crate::context::{ReadContext, WriteContext};
 use crate::error::{CommandError, CommandResult};
+use crate::expiry::Unit;
 use crate::number::parse_i64;
 use crate::spec::Group;
 use crate::work;
@@ -162,12 +163,19 @@ pub(super) fn restore(
         Some(outcome) => Restored::Speculated(outcome),
         None => Restored::Decoded(decode(ctx.txn, serialized)?),
     };
-    let now_ms = ctx.txn.now_ms();
-    let expire_at_ms = match ttl_ms {
-        0 => None,
-        at_ms if options.absolute => Some(at_ms as u64),
-        // A time that overflows counts as past, as in Redis.
-        ttl_ms => Some(u64::try_from(ttl_ms.wrapping_add(now_ms as i64)).unwrap_or(0)),
+    let unit = if options.absolute {
+        Unit::AtMillis
+    } else {
+        Unit::Millis
+    };
+    let expire_at_ms = match unit.at_ms(ttl_ms, ctx.txn.now_ms()) {
+        _ if ttl_ms == 0 => None,
+        Some(at_ms) => Some(at_ms as u64),
+        None if ctx.txn.level() >= LONGEST_TTLS => {
+            return Err(CommandError::invalid_expire("restore"));
+        }
+        // Below that level a time that overflows counts as past, as in Redis 8.8.
+        None => Some(0),
     };
     if expire_at_ms.is_some_and(|at_ms| at_ms <= ctx.txn.expiry_ms()) {
         ctx.delete(key)?;

@@ -36,6 +36,9 @@ const MAX_TRIES: usize = 16;
 /// Replaces a timeout that is not positive, as in Redis.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The target adds a TTL to its clock. Redis 8.8 and TinyKV 0.12 delete the key and reply OK if that overflows.
+const MAX_TTL_MS: i64 = i64::MAX / 2;
+
 const LISTED: KeySpec =
     KeySpec::new(&["RW", "access", "delete", "incomplete"]).placed(Place::Listed);
 
@@ -63,10 +66,19 @@ struct Migration {
 #[derive(Clone, Default)]
 struct MovingKey {
     name: Vec<u8>,
-    /// The payload and the time to live in milliseconds, as last read.
-    value: Option<(Bytes, i64)>,
+    /// The payload and the expiry, as last read.
+    value: Option<(Bytes, Expiry)>,
     /// This MIGRATE has restored the key on the target.
     has_arrived: bool,
+}
+
+/// The expiry that RESTORE gets.
+#[derive(Clone, Copy)]
+enum Expiry {
+    /// A time to live in milliseconds, or 0 for none. It does not depend on the target's clock.
+    TtlMs(i64),
+    /// A Unix time in milliseconds, for a TTL above [`MAX_TTL_MS`].
+    AtMs(i64),
 }
 
 /// MIGRATE host port key | "" destination-db timeout [COPY] [REPLACE] [AUTH password | AUTH2 username password] [KEYS key [key ...]]
@@ -182,13 +194,22 @@ impl Migration {
         for key in &self.keys {
             framing::push(&mut commands, &[b"DUMP", &key.name]);
             framing::push(&mut commands, &[b"PTTL", &key.name]);
+            framing::push(&mut commands, &[b"PEXPIRETIME", &key.name]);
         }
         let replies = execute(call, commands, None).await?.unwrap_or_default();
-        for (key, replies) in self.keys.iter_mut().zip(replies.chunks(2)) {
+        for (key, replies) in self.keys.iter_mut().zip(replies.chunks(3)) {
             key.value = match replies {
-                [Frame::Bulk(payload), Frame::Integer(-1)] => Some((payload.clone(), 0)),
-                [Frame::Bulk(payload), Frame::Integer(ttl_ms)] => {
-                    Some((payload.clone(), *ttl_ms.max(&1)))
+                [
+                    Frame::Bulk(payload),
+                    Frame::Integer(ttl_ms),
+                    Frame::Integer(at_ms),
+                ] => {
+                    let expiry = match *ttl_ms {
+                        -1 => Expiry::TtlMs(0),
+                        ttl_ms if ttl_ms > MAX_TTL_MS => Expiry::AtMs(*at_ms),
+                        ttl_ms => Expiry::TtlMs(ttl_ms.max(1)),
+                    };
+                    Some((payload.clone(), expiry))
                 }
                 _ => None,
             };
@@ -218,18 +239,18 @@ impl Migration {
         let mut sent = Vec::new();
         for key in &mut self.keys {
             match &key.value {
-                Some((payload, ttl_ms)) => {
-                    let ttl_ms = ttl_ms.to_string();
-                    let restore: [&[u8]; 5] = [
-                        b"RESTORE",
-                        &key.name,
-                        ttl_ms.as_bytes(),
-                        payload,
-                        b"REPLACE",
-                    ];
-                    target
-                        .send(&restore[..4 + usize::from(self.replaces || key.has_arrived)])
-                        .map_err(writing)?;
+                Some((payload, expiry)) => {
+                    let (Expiry::TtlMs(ms) | Expiry::AtMs(ms)) = expiry;
+                    let ms = ms.to_string();
+                    let mut restore: Vec<&[u8]> =
+                        vec![b"RESTORE", &key.name, ms.as_bytes(), payload];
+                    if self.replaces || key.has_arrived {
+                        restore.push(b"REPLACE");
+                    }
+                    if matches!(expiry, Expiry::AtMs(_)) {
+                        restore.push(b"ABSTTL");
+                    }
+                    target.send(&restore).map_err(writing)?;
                 }
                 None if key.has_arrived => {
                     target.send(&[&b"DEL"[..], &key.name]).map_err(writing)?
