@@ -10,14 +10,14 @@ use resp::{Frame, FrameDecoder};
 use storage::dataset::{Dataset, DatasetOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{FIRST_REGION, LogIndex, Term};
-use storage::level::{EARLY_DELIVERIES, Level, REDIS_8, SAFEGUARDS, SCRIPT_WORK};
+use storage::level::{ANTIMERIDIAN, EARLY_DELIVERIES, Level, REDIS_8, SAFEGUARDS, SCRIPT_WORK};
 use storage::proto::command::{RaftCmdRequest, Request, RequestHeader};
 use storage::types::Limits;
 
 pub(super) struct Replica {
     machine: Machine,
     engine: Arc<MemoryEngine>,
-    level: Level,
+    pub(super) level: Level,
     limits: Limits,
 }
 
@@ -418,5 +418,27 @@ fn replicas_refuse_a_collection_at_the_same_limit_wherever_they_have_it() {
             fits(&mut warm, call, 1) && fits(&mut cold, call, 1),
             "{call}"
         );
+    }
+}
+
+#[test]
+fn places_on_the_antimeridian_are_found_from_their_level_on_also_on_disk() {
+    let fill = "for i = 1, 300 do redis.call('GEOADD', 'places', i / 10, 0, i) end
+        return redis.call('GEOADD', 'places', 180, 0, 'limit', -179.999, 0, 'across')";
+    let searches = [
+        "return #redis.call('GEOSEARCH', 'places', 'FROMLONLAT', 179.99, 0, 'BYRADIUS', 50, 'km')",
+        "return redis.call('GEOSEARCHSTORE', 'near', 'places', 'FROMMEMBER', 'limit', 'BYBOX', 50, 50, 'km')",
+    ];
+    for (level, found) in [(Level(ANTIMERIDIAN.0 - 1), "1"), (ANTIMERIDIAN, "2")] {
+        let [warm, cold] = [(); 2].map(|()| Replica::at(level));
+        assert_eq!([warm.eval(fill), cold.eval(fill)], ["2", "2"]);
+        for search in searches {
+            cold.drop_all_from_memory();
+            assert_eq!(
+                [warm.eval(search), cold.eval(search)],
+                [found; 2],
+                "{search}"
+            );
+        }
     }
 }

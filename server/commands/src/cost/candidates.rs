@@ -16,6 +16,10 @@ impl Search for Candidates {
         self.0.spans(around)
     }
 
+    fn edge_spans(&self, around: Option<f64>) -> Vec<(f64, f64)> {
+        self.0.edge_spans(around)
+    }
+
     fn finds(&self, _: Option<f64>, _: f64) -> bool {
         true
     }

@@ -1,5 +1,8 @@
 //! Points on the globe, and geohashes. A geohash names a cell that results from halving the globe repeatedly. Its bits choose a half in
 //! longitude and in latitude alternately.
+//!
+//! As in Redis, a coordinate at its upper limit gets one more bit. So a place at longitude 180, or at the highest latitude, has a score in a
+//! cell just outside the map.
 
 /// Bits of each coordinate in a score.
 pub(super) const MAX_STEP: u32 = 26;
@@ -162,6 +165,20 @@ impl Cell {
             (self.bits << shift) as f64,
             ((self.bits + 1) << shift) as f64,
         )
+    }
+
+    /// The cells outside the map that hold the places on this cell's eastern and northern edge. Most cells have none.
+    pub(super) fn outer_neighbours(self) -> impl Iterator<Item = Self> {
+        let (x, y, outside) = (gather(self.bits >> 1), gather(self.bits), 1 << self.step);
+        let candidates = [(x + 1, y), (x, y + 1), (x + 1, y + 1)].into_iter();
+        candidates
+            .filter(move |&(east, north)| {
+                (east == x || east == outside) && (north == y || north == outside)
+            })
+            .map(move |(east, north)| Self {
+                bits: spread(east) << 1 | spread(north),
+                step: self.step,
+            })
     }
 
     /// The neighbouring cell, wrapping around the globe. `east` and `north` are -1, 0 or 1.

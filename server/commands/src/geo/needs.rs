@@ -41,6 +41,14 @@ impl Search for Near {
         cells.map(|cell| cell.scores()).collect()
     }
 
+    fn edge_spans(&self, around: Option<f64>) -> Vec<(f64, f64)> {
+        let cells = self
+            .shape(around)
+            .map(|shape| Shape::edge_cells(&shape.cells()));
+        let cells = cells.into_iter().flatten();
+        cells.map(|cell| cell.scores()).collect()
+    }
+
     fn finds(&self, around: Option<f64>, score: f64) -> bool {
         let point = cell::Point::of_score(score);
         let shape = self.shape(around);

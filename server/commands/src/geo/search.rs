@@ -4,7 +4,7 @@ use std::ops::{Bound, Range};
 
 use resp::Writer;
 use storage::dataset::{Object, View};
-use storage::level::REDIS_8;
+use storage::level::{Level, REDIS_8};
 use storage::types::SortedSetRef;
 
 use super::super::args::Args;
@@ -107,15 +107,15 @@ fn answer(
     command: Command,
 ) -> CommandResult {
     let object = ctx.view.lookup(args.bytes()?)?;
-    let is_newer = ctx.may_answer_as(REDIS_8);
+    let (is_newer, level) = (ctx.may_answer_as(REDIS_8), ctx.view.dataset().level());
     let options = options_of(&ctx.view, object.as_ref(), args, command, is_newer)?;
     if let Some(object) = &object
         && ctx.is_too_long(object.all_work())
-        && ctx.defers(object.work(count_candidates(object, &options)))
+        && ctx.defers(object.work(count_candidates(object, &options, level)))
     {
         return Ok(());
     }
-    let found = search(object.as_ref(), &options);
+    let found = search(object.as_ref(), &options, level);
     write(&options, found, is_newer, out);
     Ok(())
 }
@@ -135,7 +135,7 @@ fn answer_or_store(
         let object = view.peek(key)?;
         let is_newer = view.dataset().level() >= REDIS_8;
         let options = options_of(&view, object.as_ref(), args, command, is_newer)?;
-        let found = search(object.as_ref(), &options);
+        let found = search(object.as_ref(), &options, view.dataset().level());
         (options, found)
     };
     let Some(Store { key, distances }) = options.store else {
@@ -198,15 +198,15 @@ fn count(
 ) -> CommandResult<usize> {
     let is_newer = view.dataset().level() >= REDIS_8;
     let options = options_of(view, Some(object), args, command, is_newer)?;
-    Ok(count_candidates(object, &options))
+    Ok(count_candidates(object, &options, view.dataset().level()))
 }
 
 /// Counts the members in the cells around the shape, up to the limit of ANY. For a polygon of many edges, each counts several times.
-fn count_candidates(object: &Object<'_>, options: &Options<'_>) -> usize {
+fn count_candidates(object: &Object<'_>, options: &Options<'_>, level: Level) -> usize {
     let (Some(set), Some(shape)) = (object.zset(), options.shape()) else {
         return 0;
     };
-    let cells = shape.cells().into_iter();
+    let cells = shape.cells_at(level).into_iter();
     let members: usize = cells.map(|cell| ranks_in(set, cell).len()).sum();
     match shape.form {
         // Any number of members may lie outside the polygon, so ANY sets no limit.
@@ -238,17 +238,22 @@ fn options_of<'a>(
     Options::parse(args, within, command)
 }
 
-fn search(object: Option<&Object<'_>>, options: &Options<'_>) -> Vec<FoundMember> {
+fn search(object: Option<&Object<'_>>, options: &Options<'_>, level: Level) -> Vec<FoundMember> {
     match (object.and_then(Object::zset), options.shape()) {
-        (Some(set), Some(shape)) => find(set, &shape, options),
+        (Some(set), Some(shape)) => find(set, &shape, options, level),
         _ => Vec::new(),
     }
 }
 
-fn find(set: SortedSetRef<'_>, shape: &Shape, options: &Options<'_>) -> Vec<FoundMember> {
+fn find(
+    set: SortedSetRef<'_>,
+    shape: &Shape,
+    options: &Options<'_>,
+    level: Level,
+) -> Vec<FoundMember> {
     let enough = options.enough().unwrap_or(usize::MAX);
     let mut found = Vec::new();
-    for cell in shape.cells() {
+    for cell in shape.cells_at(level) {
         if found.len() >= enough {
             break;
         }

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use storage::level::{ANTIMERIDIAN, Level};
+
 use super::cell::{Cell, MAX_STEP, Point, Span};
 use super::polygon::Polygon;
 
@@ -161,6 +163,33 @@ impl Shape {
             .collect();
         others.dedup();
         [vec![cell], others].concat()
+    }
+
+    /// The cells that Redis's search misses at the edges of the map, given its [`Self::cells`].
+    pub(super) fn edge_cells(cells: &[Cell]) -> Vec<Cell> {
+        // A centre at longitude 180 lies outside the map. Its cell stands in for the one across the antimeridian.
+        let across = cells.first().map(|centre| centre.neighbour(0, 0));
+        let outer = cells
+            .iter()
+            .copied()
+            .chain(across)
+            .flat_map(Cell::outer_neighbours);
+        let mut missed = Vec::new();
+        for cell in across.into_iter().chain(outer) {
+            if !cells.contains(&cell) && !missed.contains(&cell) {
+                missed.push(cell);
+            }
+        }
+        missed
+    }
+
+    /// The cells that a search visits at `level`, in order.
+    pub(super) fn cells_at(&self, level: Level) -> Vec<Cell> {
+        let mut cells = self.cells();
+        if level >= ANTIMERIDIAN {
+            cells.extend(Self::edge_cells(&cells));
+        }
+        cells
     }
 
     fn bounds(&self) -> Bounds {

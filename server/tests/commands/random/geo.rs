@@ -13,7 +13,8 @@ fn place() -> BoxedStrategy<[Vec<u8>; 2]> {
     prop_oneof![
         6 => ((-180_f64..180.0), (-85.05_f64..85.05)).prop_map(bytes),
         6 => ((13_f64..16.0), (36_f64..39.0)).prop_map(bytes),
-        3 => ((-180_i32..=180), (-85_i32..=85)).prop_map(move |(x, y)| bytes((x.into(), y.into()))),
+        // Redis's searches miss a place at longitude 180.
+        3 => ((-180_i32..180), (-85_i32..=85)).prop_map(move |(x, y)| bytes((x.into(), y.into()))),
         1 => (score(), score()).prop_map(<[Vec<u8>; 2]>::from),
     ]
     .boxed()

@@ -9,6 +9,7 @@ use crate::dataset::cold::footprint;
 use crate::dataset::cold::part::{DRAWN_MAX_WITHOUT_ROOM, Effort, Focus, KeyNeed, Selection};
 use crate::dataset::memory::entry::Entry;
 use crate::dataset::object::is_expired;
+use crate::level::ANTIMERIDIAN;
 
 /// A key whose whole value a command may need, and the part that would be enough.
 pub type SourceKey<'a> = (&'a [u8], Option<KeyNeed<'a>>);
@@ -81,6 +82,10 @@ impl Txn<'_> {
                 true if need.selection.is_bounded_in(&stored) => return Ok(0),
                 true => Effort::WITHOUT_ROOM,
                 false => Effort::QUICK,
+            };
+            let effort = Effort {
+                searches_edges: self.level() >= ANTIMERIDIAN,
+                ..effort
             };
             let focus = Focus::to_change(need, &self.limits, 0).within(most_bytes);
             let part = self

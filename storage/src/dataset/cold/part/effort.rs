@@ -20,6 +20,8 @@ pub(crate) struct Effort {
     pub(crate) member_bytes: usize,
     /// Whether a long span may be counted by the members outside it. Older versions give up there.
     pub(crate) counts_outside: bool,
+    /// Whether a search includes its [edge spans](super::Search::edge_spans). False only to decide whether older members get a part.
+    pub(crate) searches_edges: bool,
 }
 
 impl Effort {
@@ -29,6 +31,7 @@ impl Effort {
         steps: 16 << 10,
         member_bytes: 8 << 20,
         counts_outside: true,
+        searches_edges: true,
     };
 
     /// For a collection that does not fit into memory. It passes any number of records, and only its memory is bounded.

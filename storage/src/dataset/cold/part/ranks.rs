@@ -366,7 +366,11 @@ impl<'d> ElementReader<'d> {
         }
         let (mut found, mut steps) = (ScoredMembers::new(), 0);
         let enough = searched.enough.unwrap_or(usize::MAX);
-        'spans: for (min, max) in searched.by.spans(around) {
+        let mut spans = searched.by.spans(around);
+        if effort.searches_edges {
+            spans.extend(searched.by.edge_spans(around));
+        }
+        'spans: for (min, max) in spans {
             let span = clamp(before_score(min, false), before_score(max, false), all);
             for member in self.ranked(&span, false) {
                 let (score, member) = member?;

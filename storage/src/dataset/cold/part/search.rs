@@ -10,6 +10,12 @@ pub trait Search: Any + Debug + Send + Sync {
     /// end.
     fn spans(&self, around: Option<f64>) -> Vec<(f64, f64)>;
 
+    /// The spans that the command searches after [`Self::spans`], from [`crate::level::ANTIMERIDIAN`] on. A part holds their matches at
+    /// any level, so that it stays valid when the level rises.
+    fn edge_spans(&self, _around: Option<f64>) -> Vec<(f64, f64)> {
+        Vec::new()
+    }
+
     /// Whether a member with this score matches. The score is in one of the spans.
     fn finds(&self, around: Option<f64>, score: f64) -> bool;
 
