@@ -42,6 +42,7 @@ struct Faults {
     full: bool,
     fail_next_sync: bool,
     writes_before_failure: Option<u64>,
+    writes_before_full: Option<u64>,
 }
 
 /// Counts the engine's operations, for tests such as "one fsync per Ready".
@@ -93,6 +94,11 @@ impl MemoryEngine {
         self.inner.lock().faults.full = full;
     }
 
+    /// `writes` more batches or ingestions succeed, then the engine is full as after [`Self::set_full`].
+    pub fn fill_after(&self, writes: u64) {
+        self.inner.lock().faults.writes_before_full = Some(writes);
+    }
+
     /// The next sync, explicit or of a write, fails; the write stays unsynced and the engine refuses all later ones.
     pub fn fail_next_sync(&self) {
         self.inner.lock().faults.fail_next_sync = true;
@@ -137,6 +143,10 @@ impl MemoryEngineState {
     fn admit(&mut self) -> Result<()> {
         if let Some(reason) = &self.faults.dead {
             return Err(Error::Engine(format!("writes are refused: {reason}")));
+        }
+        if let Some(left) = self.faults.writes_before_full.take() {
+            self.faults.writes_before_full = left.checked_sub(1);
+            self.faults.full |= left == 0;
         }
         if self.faults.full {
             return Err(Error::Full);

@@ -1,8 +1,11 @@
 //! `compact`: discards entries whose effect is durable in the kv engine.
 
-use super::{PeerStorage, encode_local_state, forget_log};
+use prost::Message;
+
+use super::open::local_state;
+use super::{PeerStorage, forget_log};
 use crate::engine::{Durability, WriteBatch};
-use crate::ids::LogIndex;
+use crate::ids::{LogIndex, Term};
 use crate::{Error, Result, keys};
 
 impl PeerStorage {
@@ -28,12 +31,7 @@ impl PeerStorage {
         let term = self
             .term_of(to)?
             .ok_or_else(|| Error::corrupt("log", format!("entry {to} is missing")))?;
-        let mut batch = WriteBatch::new();
-        let last = (self.last_index, self.last_term);
-        let state = encode_local_state(&self.hard_state, last, (to, term), self.marks);
-        batch.put(keys::raft_state(self.region_id), state);
-        self.engines.raft.write(batch, Durability::Synced)?;
-        self.is_marked = true;
+        self.save_truncation(to, term)?;
         self.sizes.compact(to);
         self.truncated_index = to;
         self.truncated_term = term;
@@ -42,6 +40,21 @@ impl PeerStorage {
         self.drop_old_snapshot();
         forget_log(&self.engines, self.region_id, to);
         Ok(())
+    }
+
+    /// Changes the stored state instead of encoding the one in memory. While a Ready waits for disk space, the last index and the marks in
+    /// memory describe entries that the engine lacks. Compaction cannot wait for that Ready, which may need the space that it frees.
+    fn save_truncation(&self, to: LogIndex, term: Term) -> Result<()> {
+        let mut state = local_state(&self.engines, self.region_id)?;
+        // An unfinished snapshot installation may have truncated the log further.
+        if state.truncated_index >= to.get() {
+            return Ok(());
+        }
+        (state.truncated_index, state.truncated_term) = (to.get(), term.get());
+        state.hard_state.get_or_insert_default().commit = self.hard_state.commit;
+        let mut batch = WriteBatch::new();
+        batch.put(keys::raft_state(self.region_id), state.encode_to_vec());
+        self.engines.raft.write(batch, Durability::Synced)
     }
 
     /// Call it when the log cannot be compacted now. Moves the retained entries out of the engine's memory, if they are large.

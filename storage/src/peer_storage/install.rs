@@ -36,6 +36,11 @@ impl PeerStorage {
     /// Installs the snapshot of `ready` from the received file and returns its index.
     pub(super) fn install_snapshot(&mut self, ready: &Ready) -> Result<LogIndex> {
         let metadata = ready.snapshot().get_metadata();
+        let at = (LogIndex(metadata.index), Term(metadata.term));
+        if self.received.is_none() && at == (self.truncated_index, self.truncated_term) {
+            // This is a retry: the snapshot is installed, but the disk had no space for the entries of the same Ready.
+            return Ok(at.0);
+        }
         let file = self
             .received
             .clone()

@@ -238,6 +238,10 @@ impl PeerStorage {
     /// The apply worker has applied everything up to `index`. An applied entry is committed by definition: raft also
     /// hands out committed entries with a LightReady, whose commit index is in no HardState yet.
     pub fn set_applied(&mut self, index: LogIndex) {
+        if index < self.truncated_index {
+            // A late report: a snapshot is installed, and the entries of its Ready wait for disk space.
+            return;
+        }
         assert!(
             index >= self.applied_index,
             "applied index went from {} back to {index}",

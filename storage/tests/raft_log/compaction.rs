@@ -84,3 +84,40 @@ fn the_log_is_never_compacted_beyond_the_checkpoint() {
     node.put("2", "value");
     drop(node.store_mut().compact(LogIndex(4)));
 }
+
+/// Compacts the log while a Ready waits for disk space, which the small write of the compaction has found. Then restarts the node.
+fn compact_before_retry(mut node: Node) -> Node {
+    let mut ready = node.raw.ready();
+    node.disk.raft.set_full(true);
+    assert!(matches!(node.save(&mut ready), Err(storage::Error::Full)));
+    node.disk.raft.set_full(false);
+    node.compact();
+    Node::start(node.power_cut(None))
+}
+
+#[test]
+fn compaction_does_not_persist_the_index_of_a_refused_entry() {
+    let mut node = with_entries(3);
+    node.checkpoint();
+    node.propose("refused", "value");
+    let node = compact_before_retry(node);
+    assert_eq!(node.store().truncated_index(), LogIndex(4));
+    assert_eq!(node.store().last_index(), LogIndex(4));
+}
+
+/// The entries that complete the log may not be written yet.
+#[test]
+fn compaction_does_not_persist_that_the_log_is_complete_again() {
+    let mut node = with_entries(3);
+    node.store_mut().forget();
+    node.put("marked", "value");
+    node.checkpoint();
+    node.propose("refused", "value");
+    node.store_mut().close_gap();
+    assert!(
+        compact_before_retry(node)
+            .store()
+            .forgotten_term()
+            .is_some()
+    );
+}

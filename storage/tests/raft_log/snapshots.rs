@@ -137,6 +137,13 @@ fn the_snapshot_of_a_leader_is_dropped_when_the_log_moves_on() {
 
 /// Gets node 3 up to the Ready that installs the snapshot, and returns that Ready.
 fn before_installation() -> (Cluster, Node, raft::Ready) {
+    let (cluster, mut behind) = with_accepted_snapshot();
+    let ready = behind.raw.ready();
+    (cluster, behind, ready)
+}
+
+/// Node 3 has received the leader's snapshot, and has not taken its Ready yet.
+fn with_accepted_snapshot() -> (Cluster, Node) {
     let (mut cluster, mut behind) = fallen_behind();
     let task = {
         let leader = cluster.node(1);
@@ -162,8 +169,7 @@ fn before_installation() -> (Cluster, Node, raft::Ready) {
         ..Message::default()
     };
     behind.raw.step(message).unwrap();
-    let ready = behind.raw.ready();
-    (cluster, behind, ready)
+    (cluster, behind)
 }
 
 /// Where the disk fails during the installation: after the given number of further writes of an engine.
@@ -260,6 +266,50 @@ fn a_full_disk_during_the_installation_can_be_waited_out() {
     assert_eq!(
         load(node.disk.kv.as_ref()),
         load(cluster.nodes[&1].disk.kv.as_ref())
+    );
+}
+
+#[test]
+fn a_full_disk_between_a_snapshot_and_the_entries_of_its_ready_can_be_waited_out() {
+    let (cluster, mut node) = with_accepted_snapshot();
+    let leader = &cluster.nodes[&1];
+    let (store, index) = (leader.store(), leader.store().truncated_index());
+    let entries = store.read_entries(index.next(), store.last_index().next(), u64::MAX);
+    let append = Message {
+        msg_type: raft::eraftpb::MessageType::MsgAppend,
+        to: 3,
+        from: 1,
+        term: leader.raw.raft.term,
+        log_term: raft::Storage::term(store, index.get()).unwrap(),
+        index: index.get(),
+        entries: entries.unwrap().into(),
+        ..Message::default()
+    };
+    node.raw.step(append).unwrap();
+    let (mut ready, applied) = (node.raw.ready(), node.store().applied_index());
+    node.disk.raft.fill_after(1);
+    assert!(matches!(node.save(&mut ready), Err(storage::Error::Full)));
+    assert_eq!(node.store().applied_index(), index);
+    // The apply worker's last report arrives only now.
+    node.store_mut().set_applied(applied);
+    node.disk.raft.set_full(false);
+    node.save(&mut ready).unwrap();
+    assert_eq!(node.installed, [index]);
+    assert_eq!(Node::start(node.power_cut(None)).log(), leader.log());
+}
+
+#[test]
+fn compaction_during_an_unfinished_installation_keeps_the_log_reset() {
+    let (cluster, mut node, mut ready) = before_installation();
+    node.disk.kv.fill_after(1);
+    assert!(matches!(node.save(&mut ready), Err(storage::Error::Full)));
+    node.compact();
+    let index = cluster.nodes[&1].store().truncated_index();
+    let is_truncated = storage::peer_storage::read::is_truncated;
+    assert!(is_truncated(&*node.disk.raft, FIRST_REGION, index).unwrap());
+    assert_eq!(
+        Node::start(node.power_cut(None)).store().last_index(),
+        index
     );
 }
 

@@ -422,7 +422,9 @@ impl Peer {
             return;
         }
         gap.until = Some((self.raw.raft.term, reported.until_index));
-        if self.raw.raft.raft_log.committed >= reported.until_index {
+        // Entries can be committed before this Peer has written them. The mark must stay until then: a shutdown would persist its removal.
+        let committed = self.raw.raft.raft_log.committed;
+        if committed.min(self.written_last().get()) >= reported.until_index {
             self.close_gap();
         }
     }

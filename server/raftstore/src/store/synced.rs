@@ -76,13 +76,13 @@ impl Peer {
 
     /// Whether a client waits for entries that this log has but has not synced, and no sync is running.
     pub fn needs_sync(&self) -> bool {
-        let wanted = self.synced.wanted.min(self.stored_last());
+        let wanted = self.synced.wanted.min(self.written_last());
         self.synced.own < wanted && self.synced.pending.is_none()
     }
 
     /// Notes the start of a sync of everything written so far.
     pub fn sync_begins(&mut self) {
-        self.synced.pending = Some(self.stored_last());
+        self.synced.pending = Some(self.written_last());
     }
 
     /// Notes the end of the last sync.
@@ -134,6 +134,11 @@ impl Peer {
 
     pub(crate) fn stored_last(&self) -> LogIndex {
         self.raw.store().last_index()
+    }
+
+    /// The last entry that the engine has. Unlike [`Self::stored_last`], it excludes a Ready that waits for disk space.
+    pub(crate) fn written_last(&self) -> LogIndex {
+        LogIndex(self.raw.raft.raft_log.persisted)
     }
 }
 

@@ -161,6 +161,19 @@ fn all_regions_of_a_refused_write_wait_for_room() {
 }
 
 #[test]
+fn a_background_sync_does_not_cover_a_refused_write() {
+    let mut node = Node::new(Durability::Buffered);
+    let written = node.peers[0].stored_last();
+    node.raft.set_full(true);
+    node.round([None]);
+    node.peers[0].sync_begins();
+    node.peers[0].sync_ended();
+    node.raft.set_full(false);
+    assert_eq!(node.round([]), ([1, 0, 0], 0));
+    assert_eq!(node.peers[0].synced.own(), written);
+}
+
+#[test]
 fn an_ended_region_leaves_only_its_record() {
     let Node { raft, .. } = Node::new(Durability::Synced);
     life::end(&*raft, RegionId(3), 0).expect("ended");
