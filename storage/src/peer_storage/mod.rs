@@ -135,6 +135,11 @@ impl PeerStorage {
         self.share.equal_part(limit_bytes)
     }
 
+    /// This log's share of the bytes that all logs of the node keep for backups. The caller keeps it up to date.
+    pub fn backup_backlog(&self) -> &SumShare {
+        &self.share
+    }
+
     /// How far the cache may grow for entries that it cannot drop: those that are not applied, or that a member lacks and the disk too.
     pub fn most_cached_bytes(&self) -> u64 {
         CACHE_FACTOR * self.options.log_cache_bytes as u64

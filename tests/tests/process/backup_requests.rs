@@ -241,3 +241,70 @@ fn a_backup_survives_an_outage_and_a_stop_does_not_wait_for_it() {
     });
     stop(&mut server);
 }
+
+/// A node with the least `raft-log-retention`, which has made a backup. Only a full object starts an upload of the log.
+fn with_least_retention(site: &Site, more: &[&str]) -> Server {
+    let backups = ["--backup-url", URL, "--backup-log-interval", "3600"];
+    let options = [&backups[..], &["--raft-log-retention", "1mb"], more].concat();
+    let server = site.server("first", &options);
+    wait_for(&server, "ok");
+    server
+}
+
+/// Adds about 10 MB to one Region's log, which is more than eight times the retention. Then makes a checkpoint.
+fn outgrow_retention(server: &Server) {
+    let (mut client, value) = (server.client(), "x".repeat(1 << 20));
+    for _ in 0..10 {
+        assert_eq!(client.text(&["SET", "k", &value]), "OK");
+    }
+    assert_eq!(client.text(&["SET", "k", "last"]), "OK");
+    assert_eq!(client.text(&["RAFT.SNAPSHOT"]), "OK");
+}
+
+#[test]
+fn a_small_retention_makes_no_gap_while_uploads_succeed() {
+    for sharding in ["no", "yes"] {
+        let site = Site::new();
+        let server =
+            with_least_retention(&site, &["--sharding", sharding, "--regions-per-node", "3"]);
+        until("the slots have moved", || {
+            let state = server.client().info("raft", "raft_sharding");
+            (sharding == "no" || state == "balanced").then_some(())
+        });
+        // An upload is under way during the checkpoint.
+        let gate = Arc::new(Mutex::new(()));
+        let (waiting, closed) = (Arc::clone(&gate), gate.lock());
+        site.bucket.set_rule(move |_| {
+            drop(waiting.lock());
+            Reply::Serve
+        });
+        outgrow_retention(&server);
+        drop(closed);
+        back_up(&server);
+        assert_eq!(field(&server, "backup_failures"), "0");
+        assert_eq!(site.count("/head"), 1);
+        assert_eq!(site.restored_value("k"), "last");
+    }
+}
+
+#[test]
+fn the_retention_limits_the_log_only_while_uploads_fail() {
+    let site = Site::new();
+    let server = with_least_retention(&site, &[]);
+    let mut client = server.client();
+    site.refuse(DENIED, |request| request.method == "PUT");
+    client.text(&["CONFIG", "SET", "backup-log-interval", "1"]);
+    wait_for(&server, "err");
+    outgrow_retention(&server);
+    until("the log is compacted", || {
+        let bytes: u64 = client.info("raft", "raft_log_bytes").parse().ok()?;
+        (bytes <= 8 << 20).then_some(())
+    });
+
+    site.refuse(DENIED, |_| false);
+    until("a new series", || (site.count("/head") == 2).then_some(()));
+    wait_until_the_log_is_saved(&server);
+    outgrow_retention(&server);
+    wait_until_the_log_is_saved(&server);
+    assert_eq!(site.count("/head"), 2);
+}

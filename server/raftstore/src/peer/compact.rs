@@ -1,7 +1,7 @@
 //! Truncates the log up to a durable checkpoint.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use storage::ids::LogIndex;
 
@@ -12,14 +12,29 @@ use crate::peer::{Peer, store_of};
 /// that takes longer than the retention covers would always be followed by another one.
 const CATCH_UP_FACTOR: u64 = 8;
 
-/// Keeps entries in the log until backups have them. At first it keeps all entries. Clones share the value.
+/// While uploads succeed, the logs of a node may keep this much for backups, however small the retention is. Even a backup that keeps up
+/// lags by an object of 4 MB per Region, and by the writes of a second or two. Beyond the limit, the backups get a gap.
+const UPLOAD_BACKLOG_BYTES: u64 = 2 << 30;
+
+/// Keeps entries in the log until backups have them. At first it keeps all entries. Clones share the state.
 #[derive(Clone, Debug, Default)]
-pub struct LogPin(Arc<AtomicU64>);
+pub struct LogPin(Arc<PinState>);
+
+#[derive(Debug, Default)]
+struct PinState {
+    first_kept: AtomicU64,
+    uploads_fail: AtomicBool,
+}
 
 impl LogPin {
     /// Releases the entries before `index`.
     pub fn keep_from(&self, index: LogIndex) {
-        self.0.store(index.get(), Ordering::Relaxed);
+        self.0.first_kept.store(index.get(), Ordering::Relaxed);
+    }
+
+    /// Reports whether uploads of the log fail. While they do, only the retention decides how much is kept.
+    pub fn set_uploads_fail(&self, fail: bool) {
+        self.0.uploads_fail.store(fail, Ordering::Relaxed);
     }
 }
 
@@ -58,15 +73,33 @@ impl Peer {
         self.storage().part_of(self.config.log_retention_bytes)
     }
 
-    /// The index up to which backups do not need the log. They get as much room as a follower that catches up.
+    /// The index up to which backups do not need the log, or may not keep it. Updates this Region's share of the node's backlog.
     fn backed_up(&self) -> LogIndex {
-        let limit = self.log_retention().saturating_mul(CATCH_UP_FACTOR);
-        let has_room =
-            self.raw.store().log_bytes() <= limit && self.disks.own_room == DiskRoom::Enough;
-        let pin = self.log_pin.as_ref().filter(|_| has_room);
-        LogIndex(pin.map_or(u64::MAX, |pin| {
-            pin.0.load(Ordering::Relaxed).saturating_sub(1)
-        }))
+        let (storage, everything) = (self.storage(), LogIndex(u64::MAX));
+        let Some(LogPin(pin)) = &self.log_pin else {
+            return everything;
+        };
+        let saved = LogIndex(pin.first_kept.load(Ordering::Relaxed).saturating_sub(1));
+        let (backlog, bytes) = (storage.backup_backlog(), storage.log_bytes_after(saved));
+        backlog.set(bytes);
+        let limit = self.backlog_limit(pin.uploads_fail.load(Ordering::Relaxed));
+        if self.disks.own_room == DiskRoom::Enough && bytes <= backlog.allowance(limit) {
+            return saved;
+        }
+        backlog.set(0);
+        everything
+    }
+
+    /// The most bytes that all logs of the node keep for backups. They always get as much as a follower that catches up. Beyond that, they
+    /// get at most half of the disk space that is available to them.
+    fn backlog_limit(&self, uploads_fail: bool) -> u64 {
+        let retained = (self.config.log_retention_bytes).saturating_mul(CATCH_UP_FACTOR);
+        if uploads_fail {
+            return retained;
+        }
+        let kept = self.storage().backup_backlog().sum().bytes();
+        let space = (self.disks.headroom_bytes).map_or(u64::MAX, |free| free.midpoint(kept));
+        retained.max(UPLOAD_BACKLOG_BYTES.min(space))
     }
 
     /// The most bytes of log that are kept for members that catch up. It is at most half of the disk space available to the log.

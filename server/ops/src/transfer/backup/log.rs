@@ -180,6 +180,15 @@ pub(super) fn keep_from(region: &Region, index: u64) {
     }
 }
 
+/// Tells all logs of this node whether uploads fail, which lowers the limit on what they keep.
+pub(super) fn set_uploads_fail(shared: &Shared, fail: bool) {
+    for region in shared.regions.each() {
+        if let Some(pin) = region.log_pin() {
+            pin.set_uploads_fail(fail);
+        }
+    }
+}
+
 /// The log status of this node's replica, read without its lock. The term and the keys are left out.
 pub(super) fn glance(region: &Region) -> LogStatus {
     let status = region.status();

@@ -29,7 +29,7 @@ use super::cutter::{self, Cutter};
 use super::place::{Proposed, SeriesPosition};
 use super::repository::Repository;
 use super::series::Series;
-use super::{POLL_INTERVAL, count_keys, describe, goes_on, lineage, open, survey};
+use super::{POLL_INTERVAL, count_keys, describe, goes_on, lineage, log, open, survey};
 use crate::cluster::identity;
 
 /// The pause after a failure. Also the least time between two checks of the head or for backups.
@@ -53,6 +53,7 @@ pub(super) fn run(shared: &Shared, is_vacant: bool, stopped: &Receiver<()>) {
     }) {
         // An election is no fault of the backups. They become late if it lasts.
         if !error.is::<raftstore::Error>() {
+            log::set_uploads_fail(shared, true);
             let (error, mut state) = (describe(&error), shared.backups.state.lock());
             if state.log_error.is_none() || warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
             {
@@ -323,8 +324,10 @@ impl<'a> Shipper<'a> {
             let has_moved = place.read_head(shared)?;
             is_current = place.last.is_some() && (has_moved || !place.is_behind(shared)?);
         }
-        // If the head has not moved, its series may have ended.
-        if !is_current {
+        if is_current {
+            log::set_uploads_fail(shared, false);
+        } else {
+            // If the head has not moved, its series may have ended.
             self.place = SeriesPosition::find(shared, self.repository, self.is_vacant)?;
         }
         self.check_for_backups()?;
@@ -490,6 +493,10 @@ impl<'a> Shipper<'a> {
         let Some(place) = &self.place else {
             return;
         };
+        // The round of any other follower has only read the storage.
+        if self.role.leads || self.helps {
+            log::set_uploads_fail(self.shared, false);
+        }
         let is_own = lineage::known(self.shared).own.contains(&place.series.name);
         let mut state = self.shared.backups.state.lock();
         state.log_until_ms = place.stored.until_ms;

@@ -174,6 +174,26 @@ fn a_background_sync_does_not_cover_a_refused_write() {
 }
 
 #[test]
+fn backups_that_fall_behind_keep_at_most_half_of_the_disk_for_all_regions() {
+    let (mut node, logs) = (Node::new(Durability::Synced), storage::sum::Sum::default());
+    for peer in &mut node.peers {
+        peer.raw.mut_store().share_limits(logs.share());
+        peer.log_pin = Some(crate::LogPin::default());
+    }
+    node.round([None, None, None]);
+    let bytes = node.peers[0].storage().log_bytes();
+    // Half of the space is enough for two of the three logs.
+    let kept = [0, 1, 2].map(|nth| {
+        let peer = &mut node.peers[nth];
+        peer.disks.headroom_bytes = Some((4 - nth as u64) * bytes);
+        let last = peer.stored_last();
+        peer.on_checkpoint(last).expect("compacted");
+        peer.storage().log_bytes() > 0
+    });
+    assert_eq!(kept, [true, true, false]);
+}
+
+#[test]
 fn an_ended_region_leaves_only_its_record() {
     let Node { raft, .. } = Node::new(Durability::Synced);
     life::end(&*raft, RegionId(3), 0).expect("ended");
