@@ -4,13 +4,26 @@ use crate::host::Server;
 use bytes::BytesMut;
 use lua::{Ending, Lua, Outcome, Run};
 use resp::{Protocol, Writer};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Enough for two pauses.
 const FUEL: u64 = 5 << 19;
 
-/// In a debug build on a busy machine; a server needs a hundredth of it.
+/// CPU time in a debug build; a server needs a hundredth of it.
 const LONG: Duration = Duration::from_secs(20);
+
+/// The CPU time of this thread. Unlike the wall clock, it does not depend on the load of the machine.
+#[expect(unsafe_code, reason = "the standard library has no clock for CPU time")]
+fn thread_cpu() -> Duration {
+    let mut time = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
+    };
+    // SAFETY: `time` is valid for the write.
+    let result = unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
+    assert_eq!(result, 0);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
 
 fn run(lua: &mut Lua, source: &str, server: &mut Server) -> (Outcome, BytesMut) {
     let script = lua.compile(source.as_bytes(), "sha").expect(source);
@@ -21,15 +34,16 @@ fn run(lua: &mut Lua, source: &str, server: &mut Server) -> (Outcome, BytesMut) 
         seed: 0,
         fuel: FUEL,
     };
-    let start = Instant::now();
+    let start = thread_cpu();
     let outcome = lua.run(
         &script,
         &run,
         server,
         &mut Writer::new(&mut reply, Protocol::Resp3),
     );
-    println!("{:6} ms: {source}", start.elapsed().as_millis());
-    assert!(start.elapsed() < LONG, "{:?}: {source}", start.elapsed());
+    let took = thread_cpu() - start;
+    println!("{:6} ms: {source}", took.as_millis());
+    assert!(took < LONG, "{took:?}: {source}");
     (outcome, reply)
 }
 

@@ -81,9 +81,10 @@ fn list_ends_are_accessed_without_loading_the_list() {
         "LPOP list 600 x",
         "ERR wrong number of arguments for 'lpop' command",
     );
-    is("EXPIRE list 1000", "1");
-    is("TTL list", "1000");
+    is("EXPIREAT list 4102444800", "1");
+    is("EXPIRETIME list", "4102444800");
     is("PERSIST list", "1");
+    is("TTL list", "-1");
     is("EXISTS list list", "2");
     is("OBJECT ENCODING list", "quicklist");
     is("LPUSH list first", "29992");

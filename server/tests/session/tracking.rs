@@ -91,11 +91,15 @@ fn every_change_of_a_key_sends_an_invalidation() {
 #[test]
 fn a_key_that_expires_is_reported_when_it_is_removed() {
     let node = Node::start(&[]);
-    let (mut writer, mut client) = (node.connect(), tracking(&node, ""));
-    writer.text("SET k 1 PX 700");
-    assert_eq!(client.text("GET k"), "1");
+    let (mut judge, mut client) = (node.connect(), tracking(&node, ""));
+    // Time stands still in a transaction, so the key is read before it expires.
+    for command in ["MULTI", "SET k 1 PX 200", "GET k"] {
+        client.text(command);
+    }
+    assert_eq!(client.text("EXEC"), "OK 1");
     let push = client.next().expect("a push");
     assert_eq!(show(&push), "invalidate k");
+    assert_eq!(judge.text("DBSIZE"), "0");
 }
 
 /// CLIENT CACHING is about the next command or transaction, also in a pipeline.

@@ -293,14 +293,17 @@ async fn a_partial_frame_is_never_executed() {
     assert_eq!(executed.load(Ordering::SeqCst), 0);
 }
 
+/// Tests wait for this timeout. It also applies to the request that follows, which must succeed on a busy machine.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_without_an_answer_times_out() {
-    let (one, two) =
-        pair(|config| config.options.forward_timeout = Duration::from_millis(200)).await;
+    let (one, two) = pair(|config| config.options.forward_timeout = FORWARD_TIMEOUT).await;
     assert_eq!(
         bounded("the time-out", one.forward(&two, b"slow")).await,
         Err(ForwardError::Unknown)
     );
+    until("it has arrived", || two.seen.kept.lock().len() == 1).await;
     // Its answer comes late, to nobody; the link goes on.
     let (late, reply) = two.seen.kept.lock().remove(0);
     echo(late, reply);
@@ -315,7 +318,7 @@ async fn a_request_without_an_answer_times_out() {
 async fn a_request_that_waits_for_its_turn_too_long_was_not_sent() {
     let (one, two, proxy) = pair_with_proxy(|config| {
         patient(config);
-        config.options.forward_timeout = Duration::from_millis(300);
+        config.options.forward_timeout = FORWARD_TIMEOUT;
     })
     .await;
     let some = proxy.sent_bytes(FOR_FORWARDING) + 1_000_000;

@@ -180,7 +180,7 @@ fn a_lock_library_finds_the_replicas_that_it_insists_on() {
             client.text(&["SET", "lock", "mine", "NX", "PX", "30000"]),
             "OK"
         );
-        assert_eq!(client.text(&["WAIT", &connected, "1000"]), connected);
+        assert_eq!(client.text(&["WAIT", &connected, "0"]), connected);
         let role = client.call(&["ROLE"]).expect("a reply");
         let role = role.as_slice().expect("an array");
         assert_eq!(role[0].as_str(), Some("master"));

@@ -54,13 +54,16 @@ fn a_blocking_command_gets_wrongtype_through_any_node() {
 #[test]
 fn timeouts_are_kept_through_any_node() {
     let cluster = Cluster::start(&[]);
+    // It is first in the queue, and its timeout is longer than a test. The later, shorter timeouts must not wait for it.
+    let patient = wait(&cluster, 0, &["BRPOP", "l", "100000"]);
     for node in &cluster.nodes {
         let begun = Instant::now();
         assert_eq!(node.client().text(&["BRPOP", "l", "0.2"]), "(nil)");
         let took = begun.elapsed();
         assert!(took >= Duration::from_millis(199), "{took:?}");
-        assert!(took < Duration::from_secs(2), "{took:?}");
     }
+    assert_eq!(cluster.nodes[0].client().text(&["RPUSH", "l", "a"]), "1");
+    assert_eq!(patient.join().expect("no panic"), ["l", "a"]);
 }
 
 #[test]

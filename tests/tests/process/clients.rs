@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use tests::process::{Client, Cluster, Server, until};
 
-/// Longer than an answer takes when a node does not answer, and shorter than what clients wait for as a rule.
-const BOUND: Duration = Duration::from_secs(5);
+/// A command that waits for a leader, instead of using its own timeout, gets no reply during a test.
+const ENDLESS_HOLD: [&str; 2] = ["--election-hold-ms", "600000"];
 
 /// Longer than a test.
 const LONG_MS: &str = "1000000";
@@ -137,7 +137,8 @@ fn nobody_writes_once_a_pause_is_answered_by_any_node() {
 fn a_frozen_node_is_skipped_after_a_timeout() {
     let dir = tempfile::tempdir().expect("a directory");
     let log = dir.path().join("log");
-    let cluster = Cluster::start(&["--logfile", log.to_str().expect("UTF-8")]);
+    let logfile = ["--logfile", log.to_str().expect("UTF-8")];
+    let cluster = Cluster::start(&[logfile, ENDLESS_HOLD].concat());
     let leader = cluster.leader(None);
     let (lost, here, there) = (leader, (leader + 1) % 3, (leader + 2) % 3);
     let mut clients = clients(&cluster);
@@ -145,17 +146,13 @@ fn a_frozen_node_is_skipped_after_a_timeout() {
     cluster.nodes[lost].pause();
     let mut judge = cluster.nodes[here].client();
     let mut asks = cluster.nodes[here].client();
-    let mut ask = |args: &[&str]| {
-        let begun = Instant::now();
-        let reply = asks.text(args);
-        assert!(begun.elapsed() < BOUND, "{args:?}: {:?}", begun.elapsed());
-        reply
-    };
+    // The node stays frozen until all of these have their replies.
+    let mut ask = |args: &[&str]| asks.text(args);
     let list = ask(&["CLIENT", "LIST"]);
     assert!(ids(&list).contains(&clients[there].1.as_str()), "{list}");
     assert!(!ids(&list).contains(&lost_id.as_str()), "{list}");
     assert_eq!(ask(&["CLIENT", "UNBLOCK", &lost_id]), "0");
-    // Another node leads by then, and can be told.
+    cluster.leader(Some(lost));
     assert_eq!(ask(&["CLIENT", "PAUSE", LONG_MS, "WRITE"]), "OK");
     clients[there].0.send(b"SET k 1\r\n").expect("sent");
     wait_until_it_waits(&mut judge, &clients[there].1);
@@ -183,11 +180,13 @@ fn a_pause_holds_for_a_node_that_was_down() {
     let lost = (leader + 1) % 3;
     cluster.nodes[lost].kill();
     let mut judge = cluster.nodes[(leader + 2) % 3].client();
+    // The reply waits neither for the node nor for the end of the pause.
+    assert_eq!(judge.text(&["CLIENT", "PAUSE", LONG_MS, "WRITE"]), "OK");
+    assert_eq!(judge.text(&["CLIENT", "UNPAUSE"]), "OK");
     let begun = Instant::now();
     let length_ms = PAUSE.as_millis().to_string();
     let pause = ["CLIENT", "PAUSE", &length_ms, "WRITE"];
     assert_eq!(judge.text(&pause), "OK");
-    assert!(begun.elapsed() < BOUND);
     cluster.nodes[lost].start_again();
     cluster.nodes[lost].wait_until_it_answers();
     let mut client = cluster.nodes[lost].client();
@@ -198,17 +197,15 @@ fn a_pause_holds_for_a_node_that_was_down() {
 
 #[test]
 fn a_pause_that_reaches_no_leader_is_an_error() {
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = Cluster::start(&ENDLESS_HOLD);
     let mut judge = cluster.nodes[0].client();
     cluster.nodes[1].kill();
     cluster.nodes[2].kill();
-    let begun = Instant::now();
     let refused = judge.text(&["CLIENT", "PAUSE", LONG_MS, "WRITE"]);
     assert!(
         refused.starts_with("ERR The leader was not reached"),
         "{refused}"
     );
-    assert!(begun.elapsed() < BOUND, "{:?}", begun.elapsed());
     // Its own clients wait all the same.
     let (mut client, id) = connect(&cluster.nodes[0]);
     client.send(b"SET k 1\r\n").expect("sent");

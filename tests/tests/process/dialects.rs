@@ -200,24 +200,26 @@ fn stale_reads_keep_to_their_bound() {
     assert!(call(&mut reader, "CLIENT STALENESS 0").starts_with("ERR the staleness must be"));
     assert_eq!(call(&mut reader, "CLIENT STALENESS 1500"), "OK");
     assert_eq!(call(&mut reader, "GET key"), "value");
+    let mut lenient = cluster.nodes[reader_at].client();
+    assert_eq!(call(&mut lenient, "CLIENT STALENESS 1000000"), "OK");
+    cluster.wait_until_all_have_everything();
+    assert_eq!(call(&mut lenient, "GET key"), "value");
     for at in (0..3).filter(|&at| at != reader_at) {
         cluster.nodes[at].kill();
     }
     // Alone it cannot show any more how old it is: the bound passes, and not a moment later it refuses.
     let alone = Instant::now();
-    let mut served = 0;
     until("it refuses", || {
         let began = Instant::now();
         let reply = call(&mut reader, "GET key");
         if reply == "value" {
             assert!(began.duration_since(alone) < Duration::from_millis(1500));
-            served += 1;
             return None;
         }
         assert!(reply.starts_with("MASTERDOWN "), "{reply}");
         Some(())
     });
-    assert!(served > 0, "within the bound it serves");
+    assert_eq!(call(&mut lenient, "GET key"), "value", "within its bound");
     assert_eq!(call(&mut reader, "CLIENT STALENESS OFF"), "OK");
     assert!(call(&mut reader, "GET key").starts_with("CLUSTERDOWN "));
     for at in (0..3).filter(|&at| at != reader_at) {

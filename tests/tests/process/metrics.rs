@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tempfile::TempDir;
 use tests::process::{Cluster, Server, free_port, until};
@@ -191,14 +191,16 @@ fn a_connection_serves_several_requests_and_ends_when_idle() {
 #[test]
 fn idle_connections_do_not_keep_a_probe_waiting() {
     let (_dir, _server, port) = start_alone();
-    let started = Instant::now();
-    // Twice the server's places. If each kept its place for the full five seconds, the probe would wait for ten.
-    let mut idle: Vec<_> = (0..32).map(|_| connect(port)).collect();
-    for stream in idle.iter_mut().step_by(2) {
-        stream.write_all(b"GET /hea").expect("sent");
-    }
+    // The server takes 16 connections at a time. If each stayed for the full five seconds, the probe would get no reply in its minute.
+    let idle = (0..16 * 13).map(|nth| {
+        let mut stream = connect(port);
+        if nth % 2 == 0 {
+            stream.write_all(b"GET /hea").expect("sent");
+        }
+        stream
+    });
+    let _idle = Vec::from_iter(idle);
     assert!(ask(port, "/healthz").0);
-    assert!(started.elapsed() < Duration::from_secs(5));
 }
 
 #[test]

@@ -147,6 +147,8 @@ fn a_single_node_keeps_its_pause_and_lets_it_be_ended_after_a_restart() {
     let mut node = Server::start(dir.path(), &[]);
     assert_eq!(node.client().text(&["SET", "k", "7"]), "OK");
     pause(&node, "ALL");
+    let error = node.client().text(&["NOSUCH"]);
+    assert!(error.starts_with("ERR unknown command"), "it does not wait");
     restart(&mut node);
     drop(waiting(&node, "GET k"));
     let _ = node.client().call(&["SHUTDOWN"]);
