@@ -1,10 +1,11 @@
 //! Fields of hashes that expire: found where they are, invisible at once, removed within limits.
 
-use storage::dataset::{Expiry, KeyNeed, SweepCursor, UnreadKey};
+use storage::dataset::{Expiry, KeyNeed, SweepCursor};
 use storage::ids::DbIndex;
 use storage::proto::command::ExpiredKey;
 use storage::types::Encoding;
 
+use super::cold_expiry::scheduled;
 use super::support::Bench;
 
 fn field(number: u32) -> Vec<u8> {
@@ -36,16 +37,6 @@ fn swept(bench: &Bench) -> Vec<ExpiredKey> {
     let from = SweepCursor::default();
     let swept = bench.dataset.expired_on_disk(from, bench.now_ms, 100_000);
     swept.unwrap().expired
-}
-
-/// The large hashes that may have lost only some of the fields that have expired.
-fn partly(bench: &Bench) -> Vec<UnreadKey> {
-    let from = SweepCursor::default();
-    let swept = bench
-        .dataset
-        .expired_on_disk(from, bench.now_ms, 100_000)
-        .unwrap();
-    swept.partly
 }
 
 fn remove(bench: &mut Bench, found: &[ExpiredKey]) {
@@ -82,15 +73,6 @@ fn hashes_with_expired_fields_are_found_in_memory_and_on_disk() {
     let mut found = swept(&bench);
     found.sort_by_key(|found| found.expire_at_ms);
     assert_eq!(keys(&found), all);
-    let large = partly(&bench);
-    assert_eq!(
-        large,
-        [UnreadKey {
-            db: DbIndex(0),
-            key: b"large".as_slice().into(),
-            selection: None,
-        }]
-    );
     // On disk as in memory they are invisible.
     let visible = |bench: &Bench| all.map(|key| len(bench, key));
     let expected = [Some(7), Some(700), None, None];
@@ -103,13 +85,9 @@ fn hashes_with_expired_fields_are_found_in_memory_and_on_disk() {
     assert_eq!(visible(&bench), expected);
     assert_eq!(bench.view(0).len(), 4);
     assert_eq!(bench.dataset.stats().expired_fields, 3 + 300 + 10 + 1000);
-    for key in &large {
-        let left = bench.dataset.expired_fields_on_disk(key, bench.now_ms);
-        assert_eq!(left.unwrap(), None);
-    }
     bench.checkpoint();
     bench.reopen();
-    assert!(swept(&bench).is_empty() && partly(&bench).is_empty());
+    assert!(swept(&bench).is_empty());
     assert_eq!(visible(&bench), expected);
 }
 
@@ -122,17 +100,12 @@ fn fields_of_a_large_hash_leave_while_it_stays_on_disk() {
     bench.checkpoint();
     bench.reopen();
     bench.now_ms = at_ms + 1;
-    let [key] = &partly(&bench)[..] else {
-        panic!("it is one")
-    };
-    let mut removals = 0;
-    while let Some(found) = bench
-        .dataset
-        .expired_fields_on_disk(key, bench.now_ms)
-        .unwrap()
-    {
-        assert_eq!((&found.key[..], found.expire_at_ms), (&b"large"[..], at_ms));
-        remove(&mut bench, &[found]);
+    let (mut found, mut removals) = (swept(&bench), 0);
+    while let Some(first) = found.first() {
+        assert_eq!((&first.key[..], first.expire_at_ms), (&b"large"[..], at_ms));
+        remove(&mut bench, &found[..1]);
+        bench.now_ms += 50;
+        found = scheduled(&bench);
         removals += 1;
         if removals % 2 == 0 {
             bench.checkpoint();

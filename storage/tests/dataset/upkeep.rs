@@ -5,6 +5,7 @@ use storage::ids::DbIndex;
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Move, ShardCommand, SlotRange};
 
+use super::cold_expiry::scheduled;
 use super::support::Bench;
 
 const VALUE_BYTES: usize = 100_000;
@@ -46,7 +47,7 @@ fn sweep(bench: &Bench) -> (usize, usize) {
 }
 
 #[test]
-fn a_sweep_reads_all_once_after_a_start_and_then_only_where_a_key_has_expired() {
+fn a_sweep_reads_all_once_after_a_start_and_then_only_where_a_key_is_overdue() {
     for reopens in [false, true] {
         let mut bench = with_large_values(Bench::memory());
         let expiry = Expiry::AtMs(bench.now_ms + 5);
@@ -60,6 +61,9 @@ fn a_sweep_reads_all_once_after_a_start_and_then_only_where_a_key_has_expired() 
         }
         assert_eq!(sweep(&bench), (0, 0));
         bench.now_ms += 6;
+        assert_eq!((scheduled(&bench).len(), sweep(&bench)), (1, (0, 0)));
+        bench.now_ms += 20_000;
+        assert_eq!(scheduled(&bench), []);
         assert_eq!([sweep(&bench), sweep(&bench)], [(1, 1); 2]);
         bench.entry(0, |txn| txn.remove(b"brief")).unwrap();
         assert_eq!(sweep(&bench), (0, 0));

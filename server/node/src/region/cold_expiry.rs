@@ -1,8 +1,8 @@
 //! Removal of expired keys that are only on disk, while memory does not hold all keys.
 //!
-//! Such a key is invisible once it expires, and is removed when a client accesses it. That may never happen, so the leader scans the
-//! records of the kv engine. The scan reads only where a key may have expired. It is slow, and speeds up where many have. A large hash with
-//! some expired fields stays on disk. These fields are removed in bounded batches, as for a hash in memory.
+//! Such a key is invisible once it expires, and is removed when a client accesses it. That may never happen, so the leader checks the keys
+//! whose scheduled time has come. It also scans the records of the kv engine for the keys that the schedule does not have. The scan is
+//! slow, and speeds up where many keys have expired. A large hash stays on disk while its expired fields are removed in bounded batches.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -10,40 +10,38 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use base::os::beat;
-use storage::dataset::{SweepCursor, UnreadKey};
+use storage::dataset::SweepCursor;
 
 use super::Region;
 use crate::store::unreadable;
 
-/// The interval between two slices of the scan.
+/// The interval between two checks of the schedule, and between two slices of the scan.
 const INTERVAL: Duration = Duration::from_millis(100);
+/// The interval between two checks of the schedule while expired keys or fields may be left.
+const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The bytes that the scan reads in a second while it finds little.
 const BYTES_PER_SECOND: f64 = 2_500_000.0;
 /// The same while no cold key has an expiry. It then looks only for fields of hashes, which few programs let expire.
 const BYTES_PER_SECOND_FOR_FIELDS: f64 = 250_000.0;
 
-/// The longest duration of a slice. It reads from the disk all that time.
+/// The longest duration of a slice, and of a check of the schedule. It reads from the disk all that time.
 const SLICE_TIME: Duration = Duration::from_millis(25);
 
 /// Records checked under one acquisition of the shared lock. A write may have to wait that long.
 const RECORDS_PER_LOCK: usize = 256;
 
-/// The delay between two removals of one hash's fields, and the most removals before other hashes get their turn.
-const FIELDS_INTERVAL: Duration = Duration::from_millis(50);
-const REMOVALS_PER_HASH: usize = 100;
-
 /// A slice continues while at least one in `WORTH_ONE_IN` records has expired.
 const WORTH_ONE_IN: usize = 10;
 
-/// Scans the records again and again, for as long as it is polled.
+/// Removes expired cold keys, for as long as it is polled.
 pub async fn sweep(region: &Arc<Region>) -> Infallible {
-    let mut from = SweepCursor::default();
+    let (mut scan, mut is_busy) = (Scan::default(), false);
     loop {
-        beat::next(if region.machine.may_be_cold() {
-            INTERVAL
-        } else {
-            beat::SLOW
+        beat::next(match region.machine.may_be_cold() {
+            true if std::mem::take(&mut is_busy) => BUSY_INTERVAL,
+            true => INTERVAL,
+            false => beat::SLOW,
         })
         .await;
         let leads = region.has_leader_duties();
@@ -53,60 +51,46 @@ pub async fn sweep(region: &Arc<Region>) -> Infallible {
         {
             continue;
         }
-        // The scan blocks on the disk, so it must not run on a runtime's thread.
-        let swept = Arc::clone(region);
-        let done = tokio::task::spawn_blocking(move || slice(&swept, from)).await;
-        let done = done.unwrap_or_default();
-        from = done.next;
-        for key in done.partly {
-            remove_fields(region, key).await;
-        }
-        tokio::time::sleep(done.rest.saturating_sub(INTERVAL)).await;
+        // Both block on the disk, so they must not run on a runtime's thread.
+        let region = Arc::clone(region);
+        let round = move || (remove_scheduled(&region), slice(&region, scan));
+        (is_busy, scan) = tokio::task::spawn_blocking(round).await.unwrap_or_default();
     }
 }
 
-/// Proposes the removal of the expired fields of a large hash on disk, in up to `REMOVALS_PER_HASH` requests.
-async fn remove_fields(region: &Arc<Region>, key: UnreadKey) {
-    for _ in 0..REMOVALS_PER_HASH {
-        region.lazy_expiry.settled().await;
-        let (looking, key) = (Arc::clone(region), key.clone());
-        let check = move || {
-            let now_ms = looking.store.time.now_ms();
-            let dataset = looking.memory();
-            let found = dataset.expired_fields_on_disk(&key, now_ms);
-            found.unwrap_or_else(unreadable)
+/// Proposes the removal of the scheduled keys and fields that have expired. Returns whether more may be left.
+fn remove_scheduled(region: &Arc<Region>) -> bool {
+    let (started, now_ms) = (Instant::now(), region.store.time.now_ms());
+    let mut has_fields = false;
+    while started.elapsed() < SLICE_TIME {
+        let found = region.memory().expired_on_schedule(now_ms);
+        let Some(expired) = found.unwrap_or_else(unreadable) else {
+            // One entry removes only a few thousand fields.
+            return has_fields;
         };
-        let Ok(Some(found)) = tokio::task::spawn_blocking(check).await else {
-            return;
-        };
-        if !region.has_leader_duties() {
-            return;
-        }
-        region.lazy_expiry.remove(&region.router, vec![found]);
-        tokio::time::sleep(FIELDS_INTERVAL).await;
+        has_fields |= expired.iter().any(|key| key.fields);
+        region.lazy_expiry.remove(&region.router, expired);
     }
+    true
 }
 
-/// The result of a slice of the scan.
-#[derive(Default)]
-struct Slice {
+/// Where and when the scan continues.
+#[derive(Clone, Copy, Default)]
+struct Scan {
     next: SweepCursor,
-    /// The hashes that may still have expired fields.
-    partly: Vec<UnreadKey>,
-    /// The least time until the next slice.
-    rest: Duration,
+    rests_until: Option<Instant>,
 }
 
-fn slice(region: &Arc<Region>, next: SweepCursor) -> Slice {
+/// Reads a slice of the records, unless the scan is resting.
+fn slice(region: &Arc<Region>, mut scan: Scan) -> Scan {
     let started = Instant::now();
-    let mut slice = Slice {
-        next,
-        ..Slice::default()
-    };
+    if scan.rests_until.is_some_and(|until| started < until) {
+        return scan;
+    }
     loop {
         let (now_ms, dataset) = (region.store.time.now_ms(), region.memory());
         let swept = dataset
-            .expired_on_disk(slice.next, now_ms, RECORDS_PER_LOCK)
+            .expired_on_disk(scan.next, now_ms, RECORDS_PER_LOCK)
             .unwrap_or_else(unreadable);
         let rate = match dataset.databases().has_expiring_cold_keys() {
             true => BYTES_PER_SECOND,
@@ -116,13 +100,13 @@ fn slice(region: &Arc<Region>, next: SweepCursor) -> Slice {
         let worth_it =
             !swept.expired.is_empty() && swept.expired.len() * WORTH_ONE_IN >= swept.records;
         region.lazy_expiry.remove(&region.router, swept.expired);
-        slice.partly.extend(swept.partly);
-        slice.next = swept.next.unwrap_or_default();
-        if !worth_it {
-            slice.rest = Duration::from_secs_f64(swept.bytes as f64 / rate);
-        }
+        scan.next = swept.next.unwrap_or_default();
         if !worth_it || swept.next.is_none() || started.elapsed() >= SLICE_TIME {
-            return slice;
+            let paid_bytes = if worth_it { 0 } else { swept.bytes };
+            let rest = Duration::from_secs_f64(paid_bytes as f64 / rate).max(INTERVAL);
+            // Rounds begin at fixed times. The rest must end before the one that is nearest to its end.
+            scan.rests_until = Some(started + (rest - BUSY_INTERVAL / 2));
+            return scan;
         }
     }
 }

@@ -134,6 +134,11 @@ impl Capacity {
         self.is_memory_only || self.is_memory_cache()
     }
 
+    /// `maxmemory` divided by the number of the node's Regions.
+    pub(super) fn equal_share_bytes(&self) -> u64 {
+        self.share.weight.equal_part(self.limits.maxmemory_bytes)
+    }
+
     /// Makes, keeps or drops the filters of recent uses, as role and limits require.
     fn size_recent_uses(&mut self) {
         let of_node = match self.limits.maxmemory_bytes {

@@ -13,6 +13,7 @@ use bytes::Bytes;
 
 use super::footprint;
 use super::part::{Effort, Focus, KeyNeed, Selection};
+use super::schedule::first_expiry_of_entry_ms;
 use super::snapshot::CollectionSnapshot;
 use crate::dataset::Dataset;
 use crate::dataset::checkpoint::write_set::Followed;
@@ -348,7 +349,7 @@ impl Dataset {
         let database = self.database_mut(db);
         database.unsaved_cold_keys.insert(record_key, index);
         if let Some(entry) = database.take(at, key) {
-            self.cold_expiries.note_drop(at.slot, &entry);
+            self.schedule_expiry(db, at, first_expiry_of_entry_ms(&entry));
         }
     }
 

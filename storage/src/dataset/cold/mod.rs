@@ -11,6 +11,7 @@ pub(super) mod part;
 pub(super) mod promotion;
 pub(super) mod residency;
 pub(super) mod run;
+mod schedule;
 pub(super) mod snapshot;
 pub(super) mod sweep;
 pub(super) mod victims;
@@ -32,7 +33,7 @@ use part::LOADED_MAX_ELEMENTS;
 const SLICE_BYTES: u64 = 256 << 10;
 
 /// A place in the order of records on disk.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct DiskPosition {
     pub(super) slot: u16,
     pub(super) db: u8,

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::loading::{LoadRoom, PendingLoads};
 use super::promotion::Promotions;
+use super::schedule::first_expiry_of_entry_ms;
 use super::{DiskPosition, SLICE_BYTES};
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
@@ -284,7 +285,7 @@ impl Dataset {
         }
         let (frozen, index) = (&self.frozen, LogIndex(self.applied.applied_index));
         let database = self.databases.of_mut(db);
-        let mut unsaved = Vec::new();
+        let (mut unsaved, mut expiries) = (Vec::new(), Vec::new());
         let dropped = database.drop_entries(slot, |write_set, hash, entry| {
             let key = RecordKey::new(&self.hasher, db, Position { slot, hash }, entry.key());
             let is_clean = || {
@@ -296,17 +297,19 @@ impl Dataset {
             if !goes(hash, entry) {
                 return false;
             }
-            if is_clean() {
-                self.cold_expiries.note_drop(slot, entry);
-                return true;
-            }
-            let has_parts = entry.collected().is_some();
-            if has_parts {
+            if !is_clean() {
+                if entry.collected().is_none() {
+                    return false;
+                }
                 unsaved.push((key.to_vec(), index));
             }
-            has_parts
+            expiries.extend(first_expiry_of_entry_ms(entry).map(|at_ms| (hash, at_ms)));
+            true
         });
         database.unsaved_cold_keys.extend(unsaved);
+        for (hash, at_ms) in expiries {
+            self.schedule_expiry(db, Position { slot, hash }, Some(at_ms));
+        }
         dropped
     }
 }

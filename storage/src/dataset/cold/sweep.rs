@@ -1,18 +1,17 @@
-//! Finds expired cold keys by walking the records on disk. Keys in memory have an expiry index instead.
+//! Walks the records on disk to find the expiries of cold keys that the [schedule](super::schedule) does not have.
 //!
-//! Every replica knows a lower bound for the expiries of the cold keys in each group of slots. The sweep reads a group only after that
-//! time, and learns the next bound. The bounds are not saved, so the first sweep after a start or a snapshot reads all groups.
+//! Every replica knows a lower bound for these expiries in each group of slots. The sweep reads a group only when that time is near, and
+//! schedules its keys. The bounds are not saved, so the first sweep after a start or a snapshot reads all groups.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
-use super::fetching::UnreadKey;
+use super::schedule::Schedule;
 use super::{DiskPosition, SLICE_BYTES};
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{self, ParsedKey, PhysicalDb, RecordKey, Stored};
-use crate::dataset::memory::entry::Entry;
 use crate::dataset::object::is_expired;
 use crate::ids::{ALL_DB_COUNT, SLOT_COUNT};
 use crate::proto::command::ExpiredKey;
@@ -24,38 +23,39 @@ const SEEK_COST: usize = 16;
 /// The slots that share a bound.
 const GROUP_SLOTS: u16 = 16;
 
-/// For each group of slots, a time before which no saved cold key expires, nor a field of one.
+/// What is known about the expiries of cold keys and of their fields.
 #[derive(Default)]
-pub(crate) struct ColdExpiries(Box<[AtomicU64]>);
+pub(crate) struct ColdExpiries {
+    pub(super) schedule: Schedule,
+    /// For each group of slots, a time before which only scheduled keys expire.
+    bounds: Box<[AtomicU64]>,
+}
 
 impl ColdExpiries {
     /// Nothing is known about the keys that are on disk already.
     pub(crate) fn new(has_keys: bool) -> Self {
         let bound = |_| AtomicU64::new(if has_keys { 0 } else { u64::MAX });
-        Self((0..SLOT_COUNT / GROUP_SLOTS).map(bound).collect())
+        Self {
+            schedule: Schedule::default(),
+            bounds: (0..SLOT_COUNT / GROUP_SLOTS).map(bound).collect(),
+        }
     }
 
     fn of(&self, slot: u16) -> Option<&AtomicU64> {
-        self.0.get(usize::from(slot / GROUP_SLOTS))
+        self.bounds.get(usize::from(slot / GROUP_SLOTS))
     }
 
-    /// Notes the expiry of a key that is cold, or of its first field.
+    /// Leaves the expiry of a cold key, or of its first field, to the sweep.
     pub(crate) fn note(&self, slot: u16, at_ms: Option<u64>) {
         if let Some((bound, at_ms)) = self.of(slot).zip(at_ms) {
             bound.fetch_min(at_ms, Ordering::Relaxed);
         }
     }
 
-    /// Notes a key that leaves memory.
-    pub(super) fn note_drop(&self, slot: u16, entry: &Entry) {
-        self.note(slot, entry.expire_at_ms());
-        self.note(slot, entry.next_field_expiry_ms());
-    }
-
     /// Whether the sweep is to read this slot. If it begins a group with it, the group's bound is learned anew.
-    fn enter(&self, slot: u16, now_ms: u64, cursor: &mut SweepCursor) -> bool {
+    fn enter(&self, slot: u16, horizon_ms: u64, cursor: &mut SweepCursor) -> bool {
         if let Some(bound) = self.of(slot).filter(|_| slot >= cursor.next_group)
-            && bound.load(Ordering::Relaxed) < now_ms
+            && bound.load(Ordering::Relaxed) < horizon_ms
         {
             bound.store(u64::MAX, Ordering::Relaxed);
             cursor.next_group = next_group(slot);
@@ -83,7 +83,8 @@ pub(crate) fn expiry_of_large(key: &[u8], value: &Bytes) -> Option<(u16, u64)> {
     ))
 }
 
-fn first_expiry_ms(stored: &Stored) -> Option<u64> {
+/// When a key or its first field expires.
+pub(super) fn first_expiry_ms(stored: &Stored) -> Option<u64> {
     let (of_field, _) = stored.field_expiries_ms();
     stored.expire_at_ms.into_iter().chain(of_field).min()
 }
@@ -103,8 +104,6 @@ pub struct Swept {
     pub next: Option<SweepCursor>,
     /// Keys that have expired. [`crate::dataset::Txn::remove_expired`] spares a key that changes meanwhile.
     pub expired: Vec<ExpiredKey>,
-    /// The large hashes in `expired` with only some expired fields. An entry removes a bounded number, so more may be left.
-    pub partly: Vec<UnreadKey>,
     /// The number of records read, plus the cost of seeks.
     pub cost: usize,
     /// The number of keys read.
@@ -127,9 +126,10 @@ impl Dataset {
             .any(|database| database.resident < database.counts.total())
     }
 
-    /// Reads about `budget` records of slots in which a cold key may have expired, and fewer if they are large. Finds the keys that have
-    /// expired at `now_ms`, and the hashes with expired fields.
+    /// Reads about `budget` records of slots in which a cold key may expire soon, and fewer if they are large. Finds the keys that have
+    /// expired at `now_ms`, and the hashes with expired fields. Schedules the other keys for [`Self::expired_on_schedule`].
     pub fn expired_on_disk(&self, from: SweepCursor, now_ms: u64, budget: usize) -> Result<Swept> {
+        let horizon_ms = self.removal_time_ms(self.sweep_horizon_ms(now_ms));
         let now_ms = self.removal_time_ms(now_ms);
         let mut swept = Swept::default();
         let mut cursor = from;
@@ -138,8 +138,8 @@ impl Dataset {
                 return Ok(swept);
             };
             cursor.place = next;
-            cursor.place = match self.cold_expiries.enter(next.slot, now_ms, &mut cursor) {
-                true => self.sweep_from(&mut cursor, now_ms, budget, &mut swept)?,
+            cursor.place = match self.cold_expiries.enter(next.slot, horizon_ms, &mut cursor) {
+                true => self.sweep_from(&mut cursor, (now_ms, horizon_ms), budget, &mut swept)?,
                 false => DiskPosition {
                     slot: next_group(next.slot),
                     ..DiskPosition::default()
@@ -154,7 +154,7 @@ impl Dataset {
     fn sweep_from(
         &self,
         cursor: &mut SweepCursor,
-        now_ms: u64,
+        (now_ms, horizon_ms): (u64, u64),
         budget: usize,
         swept: &mut Swept,
     ) -> Result<DiskPosition> {
@@ -179,7 +179,7 @@ impl Dataset {
             // Keys with the same position are read together, or the next slice would not know where to resume.
             if left_out
                 || (is_enough && place != last)
-                || !self.cold_expiries.enter(place.slot, now_ms, cursor)
+                || !self.cold_expiries.enter(place.slot, horizon_ms, cursor)
             {
                 return Ok(place);
             }
@@ -200,63 +200,51 @@ impl Dataset {
         now_ms: u64,
         swept: &mut Swept,
     ) -> Result<()> {
-        let stored = Stored::decode(value)?;
-        let Some(first_ms) = first_expiry_ms(&stored) else {
-            return Ok(());
-        };
-        let key = stored.long_key.as_deref().unwrap_or(rest);
-        let is_cold = !self.database(db).hides(&stored)
-            && self.database(db).find(at, key).is_none()
-            && !self.is_pending(db, &RecordKey::new(&self.hasher, db, at, key));
-        if !is_cold {
+        let saved = Stored::decode(value)?;
+        let key = saved.long_key.as_deref().unwrap_or(rest);
+        if self.database(db).find(at, key).is_some() {
             return Ok(());
         }
-        // Also if it has expired, because its removal may be refused.
-        self.cold_expiries.note(at.slot, Some(first_ms));
-        let over = |at_ms: &u64| is_expired(Some(*at_ms), now_ms);
-        let Some(logical) = self
-            .databases
-            .logical(db)
-            .filter(|_| over(&first_ms) && self.owns(at.slot))
-        else {
-            return Ok(());
+        let record_key = RecordKey::new(&self.hasher, db, at, key);
+        let unsaved = match self.layers(db).waiting(&record_key) {
+            Some(Some(newer)) => Some(Stored::decode(&newer)?),
+            Some(None) => return Ok(()),
+            None => None,
         };
-        let (own, (_, last)) = (stored.expire_at_ms.filter(over), stored.field_expiries_ms());
-        let whole = own.or(last.filter(over));
-        if whole.is_none() && !stored.encoding.is_flat() {
-            swept.partly.push(UnreadKey {
-                db: logical,
-                key: key.into(),
-                selection: None,
-            });
+        let stored = unsaved.as_ref().unwrap_or(&saved);
+        let first_ms = first_expiry_ms(stored).filter(|_| !self.database(db).hides(stored));
+        if !is_expired(first_ms, now_ms) {
+            self.schedule_expiry(db, at, first_ms);
+            return Ok(());
         }
-        swept.expired.push(ExpiredKey {
-            db: logical.get().into(),
-            key: Bytes::copy_from_slice(key),
-            expire_at_ms: whole.unwrap_or(first_ms),
-            fields: own.is_none(),
-        });
+        // Its removal may be rejected.
+        self.cold_expiries.note(at.slot, first_ms);
+        if let Some(expired) = self.expired_key((db, at), key, stored, now_ms) {
+            // An entry removes a bounded number of fields. The others must not wait for the next sweep.
+            if expired.fields && !stored.encoding.is_flat() {
+                self.schedule_recheck(db, at, now_ms);
+            }
+            swept.expired.push(expired);
+        }
         Ok(())
     }
 
-    /// The large hash at `key`, if it is cold and has fields that have expired at `now_ms`.
-    pub fn expired_fields_on_disk(
+    /// The removal to propose for a cold key that has expired, or has expired fields. `None` if the key is not this Region's to remove.
+    pub(super) fn expired_key(
         &self,
-        key: &UnreadKey,
+        (db, at): (PhysicalDb, Position),
+        key: &[u8],
+        stored: &Stored,
         now_ms: u64,
-    ) -> Result<Option<ExpiredKey>> {
-        let (db, name) = (self.physical(key.db), &*key.key);
-        let at = self.hasher.position(name);
-        let stored = self.read_if_cold(db, at, name)?.filter(|stored| {
-            !stored.encoding.is_flat() && !is_expired(stored.expire_at_ms, now_ms)
-        });
-        let next = stored.and_then(|stored| stored.field_expiries_ms().0);
-        let expired = next.filter(|at_ms| is_expired(Some(*at_ms), now_ms));
-        Ok(expired.map(|expire_at_ms| ExpiredKey {
-            db: key.db.get().into(),
-            key: Bytes::copy_from_slice(name),
-            expire_at_ms,
-            fields: true,
-        }))
+    ) -> Option<ExpiredKey> {
+        let logical = self.databases.logical(db).filter(|_| self.owns(at.slot))?;
+        let over = |at_ms: &u64| is_expired(Some(*at_ms), now_ms);
+        let (own, (first, last)) = (stored.expire_at_ms.filter(over), stored.field_expiries_ms());
+        Some(ExpiredKey {
+            db: logical.get().into(),
+            key: Bytes::copy_from_slice(key),
+            expire_at_ms: own.or(last.filter(over)).or(first)?,
+            fields: own.is_none(),
+        })
     }
 }

@@ -110,6 +110,7 @@ impl Txn<'_> {
             && let Some(part) = self.part(at, key)?
         {
             self.set_expiry_of_part(at, key, &part, expire_at_ms);
+            self.dataset.schedule_expiry(db, at, expire_at_ms);
             self.note_change(db, at, key, Happened::Written);
             return Ok(true);
         }

@@ -20,7 +20,7 @@ use crate::dataset::watch::Happened;
 use crate::ids::DbIndex;
 use crate::types::paged::Paged;
 use crate::types::relations::Relations;
-use crate::types::{Edit, Encoding, Kind, Layout, Size};
+use crate::types::{Edit, Encoding, Kind, Layout, Size, expiries_of_meta};
 use crate::{Result, level};
 
 /// An entry copies collections in memory until they take `maxmemory` divided by this. It leaves further ones to the checkpoint.
@@ -71,6 +71,15 @@ impl Outline {
             meta,
             size: object.size(),
         }
+    }
+
+    /// When the key or its first field expires.
+    fn first_expiry_ms(&self) -> Option<u64> {
+        let of_field = (self.kind == Kind::Hash).then(|| expiries_of_meta(&self.meta).0);
+        self.expire_at_ms
+            .into_iter()
+            .chain(of_field.flatten())
+            .min()
     }
 
     pub(super) fn estimated_bytes(&self) -> usize {
@@ -375,8 +384,10 @@ impl Txn<'_> {
         self.write_cold(to, outline);
     }
 
-    /// Puts the record of a large collection's key.
+    /// Puts the record of a large cold collection's key.
     pub(super) fn put_outline(&mut self, to: TransferDestination<'_>, outline: &Outline) {
+        self.dataset
+            .schedule_expiry(to.db, to.at, outline.first_expiry_ms());
         let record_key = self.record_key(to.db, to.at, to.key);
         let head = RecordHeader {
             kind: outline.kind,

@@ -232,6 +232,12 @@ impl Store {
                 if dataset.has_cold_keys() && self.scene.any(0..10) == 0 {
                     let swept = dataset.expired_on_disk(Default::default(), now_ms, usize::MAX);
                     keys.extend(swept.expect("the engine works").expired);
+                    let due = || {
+                        dataset
+                            .expired_on_schedule(now_ms)
+                            .expect("the engine works")
+                    };
+                    keys.extend(std::iter::from_fn(due).flatten());
                 }
                 if !keys.is_empty() && !self.breaks(Sabotage::KeepExpiredKeys) {
                     peer.propose_work(Upkeep::DeleteExpired(keys), now);
