@@ -1,6 +1,8 @@
 //! A command costs what it touches. Each call of `reads.txt` runs on collections of one size and of a hundred times that size, and the
 //! records that it reads are counted: in memory, cold, in a script, and across Regions.
 
+mod range_deletes;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -1,12 +1,43 @@
 //! Changes of an array's [pages](super::layout). Leaves are split, and removed when they are empty, but never merged.
 
+use std::ops::Range;
+
 use commands::error::CommandResult;
 use smallvec::SmallVec;
 use storage::Result;
-use storage::types::paged::PagesMut;
+use storage::types::paged::{PageRun, PagesMut};
 
 use super::layout::{Array, Head, Span, TAIL_AT, key_of_long};
-use super::leaf::{LeafMut, Stored};
+use super::leaf::{Leaf, LeafMut, Stored};
+
+/// The leaves in pages that lie entirely within one span, and their long values.
+#[derive(Default)]
+pub(super) struct WholeLeaves {
+    leaves: PageRun,
+    long_values: PageRun,
+    element_count: u64,
+    long_count: u64,
+}
+
+impl WholeLeaves {
+    /// Takes the next leaf of an ascending [walk](Array::leaves), unless it is the tail or has elements outside the span.
+    pub(super) fn visit(&mut self, page: Option<u64>, leaf: &Leaf<'_>, positions: Range<usize>) {
+        let Some(number) = page.filter(|_| positions.len() == leaf.count) else {
+            return;
+        };
+        self.leaves.push(number.into(), leaf.page_bytes());
+        self.element_count += leaf.count as u64;
+        for at in positions.filter(|at| leaf.stored(*at).is_long()) {
+            self.long_values
+                .push(key_of_long(leaf.index(at)), leaf.stored(at).len());
+            self.long_count += 1;
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.leaves.is_empty()
+    }
+}
 
 /// An array to change. [`Self::finish`] must follow.
 pub(super) struct ArrayMut<'p, 'a> {
@@ -99,7 +130,27 @@ impl<'p, 'a> ArrayMut<'p, 'a> {
         self.pages.remove(key_of_long(index)).map(drop)
     }
 
-    /// Removes the elements within a span.
+    /// Removes the leaves inside a span without reading them again. [`Self::remove`] of that span must follow.
+    pub(super) fn remove_leaves(&mut self, whole: &WholeLeaves) -> Result<()> {
+        self.head.count -= whole.element_count;
+        self.head.long_values -= whole.long_count;
+        self.pages.remove_run(&whole.leaves)?;
+        self.pages.remove_run(&whole.long_values)
+    }
+
+    /// Removes all elements.
+    pub(super) fn clear(&mut self) -> CommandResult {
+        let mut whole = WholeLeaves::default();
+        self.read()
+            .leaves(Span::ALL, &mut |page, leaf, positions| {
+                whole.visit(page, leaf, positions);
+                Ok(true)
+            })?;
+        self.remove_leaves(&whole)?;
+        self.remove(Span::ALL)
+    }
+
+    /// Removes the elements within a span, leaf by leaf.
     pub(super) fn remove(&mut self, span: Span) -> CommandResult {
         let (mut found, mut long) = (SmallVec::<[_; 1]>::new(), Vec::new());
         self.read().leaves(span, &mut |page, leaf, positions| {

@@ -130,6 +130,11 @@ impl<'a> Leaf<'a> {
         }
     }
 
+    /// The length of its page.
+    pub(super) fn page_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     #[inline]
     pub(super) fn index(&self, at: usize) -> u64 {
         self.base + number(&self.slots[at * self.slot_bytes..][END_BYTES..self.slot_bytes])

@@ -1,5 +1,7 @@
 //! ARSET ARMSET ARINSERT ARRING ARSEEK ARDEL ARDELRANGE.
 
+use std::collections::BTreeMap;
+
 use commands::args::Args;
 use commands::budget::{self, Budget};
 use commands::context::WriteContext;
@@ -11,7 +13,7 @@ use storage::dataset::{Txn, View};
 use storage::types::Kind;
 use storage::types::paged::PAGE_OVERHEAD_BYTES;
 
-use super::edit::ArrayMut;
+use super::edit::{ArrayMut, WholeLeaves};
 use super::layout::{Array, Head, Span};
 use super::{leaf, parse, peek, reply_index};
 use crate::value;
@@ -213,7 +215,7 @@ fn resize_and_push(
     budget::reserve(txn, bytes)?;
     let no_old_leaves = |_| 0;
     edit(txn, key, no_old_leaves, |array| {
-        array.remove(Span::ALL)?;
+        array.clear()?;
         array.head.cursor = 0;
         while let Some(value) = kept.pop() {
             push(array, &[&value], size)?;
@@ -284,29 +286,48 @@ struct Removal {
     /// One span has all elements. The key is then deleted in constant time, and no pages are counted.
     is_of_all: bool,
     pages: usize,
+    /// By the lowest index of their span, for the spans that have any.
+    whole: BTreeMap<u64, WholeLeaves>,
 }
 
 impl Removal {
+    /// Stops reading when the pages exceed the budget. Their reservation then fails.
     fn of(array: Array<'_>, spans: &[Span], budget: Budget) -> CommandResult<Self> {
-        let mut pages = 0;
+        let mut removal = Self::default();
         // The leaves at the ends of each span are paid for as changed.
         for &span in spans.iter().filter(|span| span.len() > 1) {
             if array.head.ends_in(span) && array.first(Span::ALL)? >= Some(span.low) {
                 return Ok(Self {
                     is_of_all: true,
-                    pages: 0,
+                    ..Self::default()
                 });
             }
-            array.leaves(span, &mut |_, leaf, positions| {
-                pages += usize::from(positions.len() == leaf.count)
+            let mut whole = WholeLeaves::default();
+            array.leaves(span, &mut |page, leaf, positions| {
+                whole.visit(page, leaf, positions.clone());
+                removal.pages += usize::from(positions.len() == leaf.count)
                     + positions.filter(|at| leaf.stored(*at).is_long()).count();
-                Ok(pages * REMOVED_BYTES <= budget.bytes())
+                Ok(removal.pages * REMOVED_BYTES <= budget.bytes())
             })?;
+            if !whole.is_empty() {
+                removal.whole.insert(span.low, whole);
+            }
         }
-        Ok(Self {
-            is_of_all: false,
-            pages,
-        })
+        Ok(removal)
+    }
+
+    fn apply(&self, array: &mut ArrayMut<'_, '_>, spans: &[Span]) -> CommandResult {
+        if self.is_of_all {
+            array.head.count = 0;
+            return Ok(());
+        }
+        for span in spans {
+            if let Some(whole) = self.whole.get(&span.low) {
+                array.remove_leaves(whole)?;
+            }
+            array.remove(*span)?;
+        }
+        Ok(())
     }
 }
 
@@ -327,10 +348,7 @@ fn remove(
     };
     let (before, after) = edit(ctx.txn, key, leaves, |array| {
         let before = array.head.count;
-        match removal.is_of_all {
-            true => array.head.count = 0,
-            false => spans.iter().try_for_each(|span| array.remove(*span))?,
-        }
+        removal.apply(array, spans)?;
         Ok((before, array.head.count))
     })?;
     if after < before {

@@ -102,6 +102,22 @@ impl Reader for CopySnapshot {
     }
 }
 
+/// The pieces of a range that are not discarded as a whole. A scan must not read through the others. `discards` are in order.
+pub(crate) fn kept_ranges<'k>(
+    discards: &'k [Discard],
+    mut start: &'k [u8],
+    end: &[u8],
+) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let mut pieces = Vec::new();
+    for Discard { keys, .. } in discards.iter().filter(|it| it.only.is_none()) {
+        pieces.push((start.to_vec(), end.min(&keys.start).to_vec()));
+        start = start.max(&keys.end);
+    }
+    pieces.push((start.to_vec(), end.to_vec()));
+    pieces.retain(|(start, end)| start < end);
+    pieces
+}
+
 /// The records of a snapshot that were not discarded.
 struct Remainder {
     all: Arc<CopySnapshot>,
@@ -120,18 +136,6 @@ impl Remainder {
                 record::decode_element(key, value).is_ok_and(|(_, payload)| only(&payload))
             })
         })
-    }
-
-    /// The pieces of a range that are not discarded as a whole. A scan must not read through the others.
-    fn pieces<'k>(&'k self, mut start: &'k [u8], end: &[u8]) -> Vec<(Vec<u8>, Vec<u8>)> {
-        let mut pieces = Vec::new();
-        for Discard { keys, .. } in self.discards.iter().filter(|it| it.only.is_none()) {
-            pieces.push((start.to_vec(), end.min(&keys.start).to_vec()));
-            start = start.max(&keys.end);
-        }
-        pieces.push((start.to_vec(), end.to_vec()));
-        pieces.retain(|(start, end)| start < end);
-        pieces
     }
 
     fn filter<'s>(&'s self, scans: impl Iterator<Item = Scan<'s>> + 's) -> Scan<'s> {
@@ -153,7 +157,7 @@ impl Reader for Remainder {
 
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
         self.filter(
-            self.pieces(start, end)
+            kept_ranges(&self.discards, start, end)
                 .into_iter()
                 .map(|(start, end)| self.all.scan(&start, &end)),
         )
@@ -161,7 +165,7 @@ impl Reader for Remainder {
 
     fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
         self.filter(
-            self.pieces(start, end)
+            kept_ranges(&self.discards, start, end)
                 .into_iter()
                 .rev()
                 .map(|(start, end)| self.all.scan_back(&start, &end)),

@@ -2,13 +2,14 @@
 
 use super::Txn;
 use super::collections::wrong_type;
+use super::transfer::{Outline, TransferDestination};
 use crate::Result;
-use crate::dataset::cold::part::KeyNeed;
+use crate::dataset::cold::part::{ColdPages, KeyNeed};
 use crate::dataset::format::position::Position;
 use crate::dataset::memory::collection::IsCollected;
 use crate::dataset::object::is_expired;
 use crate::types::paged::{PagedAs, PagesMut};
-use crate::types::{Edit, Kind};
+use crate::types::{Edit, Kind, Large};
 
 type Change<'c> = &'c mut dyn FnMut(&mut PagesMut<'_>);
 
@@ -78,17 +79,27 @@ impl Txn<'_> {
         if self.lookup(key)?.is_some_and(|it| it.kind() != kind) {
             return Ok(());
         }
-        let Some(part) = self.part_to_edit(at, key)? else {
+        let Some(mut part) = self.part_to_edit(at, key)? else {
             return self.edit_whole(at, key, change_whole);
         };
         // The change reads through the write set, so its records go there only afterwards.
-        let disk = self.dataset.reader(part.place, &part.stored);
+        let disk = ColdPages::new(self.dataset, part.place, &part.stored);
         let value = part.object.paged().ok_or_else(|| wrong_type(key))?;
         let mut changed = value.clone();
         let mut pages = changed.pages_mut_above(Some(&disk));
         change(&mut pages);
         if !pages.is_changed() {
             return Ok(());
+        }
+        let (db, discards) = (self.physical, disk.into_discards());
+        // The discards come first, because the command may have written pages in their ranges.
+        if !discards.is_empty() && !changed.header().is_empty() {
+            let rest = Outline {
+                size: changed.size(),
+                ..Outline::of_record(&part.stored, db, at.slot)?
+            };
+            let to = TransferDestination { db, at, key };
+            part.place = self.discard(to, &rest, part.stored.size(), discards)?;
         }
         self.edit_part(at, key, part, |value: &mut PagedAs<CODE>, edit| {
             *value.0 = changed;

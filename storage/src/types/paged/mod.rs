@@ -11,12 +11,14 @@
 //! | `key` | the keys of pages |
 //! | `held` | the pages in memory |
 //! | `read`, `write` | what commands see |
+//! | `run` | consecutive pages that are removed together |
 //! | `format` | the RDB encodings, and the types' rows in the list of all types |
 
 mod format;
 mod held;
 mod key;
 mod read;
+mod run;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -31,6 +33,7 @@ use self::held::HeldPages;
 pub use self::key::{MAX_NAME_BYTES, PageKey};
 pub(crate) use self::read::PageSource;
 pub use self::read::{Page, PageIter, Pages};
+pub use self::run::PageRun;
 pub use self::write::PagesMut;
 use super::{Edit, Elements, Encoding, Large, Missing, Size, digest, room};
 use crate::cpu_cache::WARM_KEYS;

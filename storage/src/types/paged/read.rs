@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::held::{HeldRange, Keyed};
 use super::{PageKey, Paged};
 use crate::Result;
-use crate::types::Elements;
+use crate::types::{Discard, Elements};
 
 /// The records of a cold value, by their keys after the incarnation.
 pub(crate) trait PageSource {
@@ -17,6 +17,8 @@ pub(crate) trait PageSource {
     fn page(&self, key: &[u8]) -> Result<Option<Bytes>>;
     /// The records from `first` to `last`, both included.
     fn pages(&self, first: &[u8], last: &[u8], backwards: bool) -> Box<Elements<'_>>;
+    /// Deletes a range of records, which no later read returns. Returns false if it declines: the caller then removes them one by one.
+    fn discard(&self, records: Discard) -> bool;
 }
 
 /// The bytes of a page. They are never empty.

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::{PageKey, PageSource, Paged, Pages};
 use crate::Result;
-use crate::types::{Elements, Large, Limits, TestRecorder};
+use crate::types::{Discard, Elements, Large, Limits, TestRecorder};
 
 impl PageSource for TestRecorder {
     fn page(&self, key: &[u8]) -> Result<Option<Bytes>> {
@@ -23,6 +23,10 @@ impl PageSource for TestRecorder {
             all.into_iter()
                 .map(|(key, page)| Ok((key.into(), page.into()))),
         )
+    }
+
+    fn discard(&self, _: Discard) -> bool {
+        false
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The header and each changed page are copied to the write set, once for a run of commands on one key. So both should be short.
 
-use super::{PageKey, PageSource, Paged, Pages};
+use super::{PageKey, PageRun, PageSource, Paged, Pages};
 use crate::Result;
 
 /// A paged value to change. Nothing is undone, so a command checks all that can refuse it first.
@@ -86,6 +86,29 @@ impl PagesMut<'_> {
     /// Removes a page, and returns its bytes. They are empty if it did not exist.
     pub fn remove(&mut self, key: impl Into<PageKey>) -> Result<Vec<u8>> {
         self.update(key, std::mem::take)
+    }
+
+    /// Removes a run of pages, which must be unchanged since they were counted. A long run of a cold value is neither read nor held.
+    pub fn remove_run(&mut self, run: &PageRun) -> Result<()> {
+        let Some((first, last)) = &run.ends else {
+            return Ok(());
+        };
+        let discard = self.disk.zip(run.to_discard());
+        let is_discarded = discard.is_some_and(|(disk, records)| disk.discard(records));
+        // After a discard, only the pages in memory are left.
+        let mut keys = Vec::new();
+        for page in self.read().range(first.clone(), last.clone(), false) {
+            keys.push(page?.0.into_owned());
+        }
+        debug_assert!(is_discarded || keys.len() == run.totals.pages);
+        for key in keys {
+            self.value.release(&key);
+            self.value.removed.insert(key);
+        }
+        self.value.totals.pages -= run.totals.pages;
+        self.value.totals.bytes -= run.totals.bytes;
+        self.is_changed = true;
+        Ok(())
     }
 
     fn change_page(&mut self, key: PageKey, change: &mut dyn FnMut(&mut Vec<u8>)) -> Result<()> {

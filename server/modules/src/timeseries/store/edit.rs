@@ -1,11 +1,13 @@
 //! Changes the samples of one series. Rules and policies are the caller's matter.
 
 use prost::Message;
-use storage::Result;
 use storage::types::paged::PagesMut;
+use storage::{Error, Result};
 
 use super::chunk::{self, HEAD_BYTES};
-use super::{CHUNK_SAMPLES, Head, Header, LABELS_AT, Links, Series, offsets, write_words};
+use super::{
+    CHUNK_SAMPLES, Deletion, Head, Header, LABELS_AT, Links, Series, offsets, write_words,
+};
 use crate::timeseries::{MAX_TIME, Sample};
 
 /// The most expired chunks that one write removes. A full tail never makes as many.
@@ -130,8 +132,17 @@ impl<'s, 'a> SeriesMut<'s, 'a> {
 
     /// Deletes the samples from `from` to `to`, both included, and returns their number.
     pub(crate) fn delete(&mut self, from: u64, to: u64) -> Result<u64> {
+        let deletion = self.read().deletion::<Error>(from, to, || Ok(()))?;
+        self.apply(&deletion)
+    }
+
+    /// [`Self::delete`] of a range whose chunks are known.
+    pub(crate) fn apply(&mut self, deletion: &Deletion) -> Result<u64> {
+        let &Deletion { from, to, .. } = deletion;
         let (before, range) = (self.header.count, from..=to);
-        for head in self.heads(from, to, usize::MAX)? {
+        self.pages.remove_run(&deletion.whole)?;
+        self.header.count -= deletion.whole_samples;
+        for head in &deletion.ends {
             let page = Some(head.first_ms).filter(|it| *it < self.header.tail.first_ms);
             let mut kept = Vec::new();
             if head.first_ms < from || to < head.last().time {
@@ -162,7 +173,7 @@ impl<'s, 'a> SeriesMut<'s, 'a> {
     fn trim(&mut self) -> Result<()> {
         let oldest_ms = self.header.oldest_ms();
         if oldest_ms > self.header.first_page {
-            let heads = self.heads(0, oldest_ms, TRIMMED_CHUNKS)?;
+            let heads = self.oldest_heads(oldest_ms)?;
             if let Some(head) = heads.iter().rfind(|it| it.last().time < oldest_ms) {
                 self.delete(0, head.last().time)?;
             }
@@ -170,9 +181,10 @@ impl<'s, 'a> SeriesMut<'s, 'a> {
         Ok(())
     }
 
-    fn heads(&self, from: u64, to: u64, most: usize) -> Result<Vec<Head>> {
-        let (mut chunks, mut heads) = (self.read().chunks(from, to, false)?, Vec::new());
-        while heads.len() < most
+    /// The heads of up to [`TRIMMED_CHUNKS`] chunks that begin by `to`.
+    fn oldest_heads(&self, to: u64) -> Result<Vec<Head>> {
+        let (mut chunks, mut heads) = (self.read().chunks(0, to, false)?, Vec::new());
+        while heads.len() < TRIMMED_CHUNKS
             && let Some((head, _)) = chunks.next_head()?
         {
             heads.push(head);

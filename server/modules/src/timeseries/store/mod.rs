@@ -15,6 +15,7 @@
 
 pub(crate) mod bits;
 mod chunk;
+mod deletion;
 mod edit;
 mod samples;
 
@@ -24,6 +25,7 @@ use storage::types::series;
 use storage::{Error, Result};
 
 pub(crate) use self::chunk::Head;
+pub(crate) use self::deletion::Deletion;
 pub(crate) use self::edit::SeriesMut;
 pub(crate) use self::samples::Samples;
 use super::Sample;

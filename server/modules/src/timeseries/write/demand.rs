@@ -10,7 +10,7 @@ use crate::timeseries::links::inspect;
 use crate::timeseries::peek;
 use crate::timeseries::query::options::bounds;
 use crate::timeseries::rule::Rule;
-use crate::timeseries::store::{CHUNK_SAMPLES, SAMPLE_BYTES, Series, TAIL_SAMPLES};
+use crate::timeseries::store::{CHUNK_SAMPLES, Deletion, SAMPLE_BYTES, Series, TAIL_SAMPLES};
 use crate::timeseries::words::Words;
 
 /// Fuel for decoding and encoding a sample, and for finding a key or a chunk.
@@ -82,12 +82,12 @@ impl Demand {
         Ok(demand)
     }
 
-    /// For the arguments of TS.DEL.
-    pub(super) fn of_deletion(view: &View<'_>, args: &[&[u8]]) -> CommandResult<Self> {
+    /// For the arguments of TS.DEL. Also returns the chunks that it has found, so that the command need not read them again.
+    pub(super) fn of_deletion(view: &View<'_>, args: &[&[u8]]) -> CommandResult<(Self, Deletion)> {
         let (mut demand, key, (from, to)) = (Self::new(view), args[1], bounds(Words(&args[2..]))?);
         let value = peek(view, key)?;
         let series = Series::new(value.pages());
-        demand.delete(key, &series, from, to)?;
+        let deletion = demand.delete(key, &series, from, to)?;
         for rule in demand.rules(&series, 1)? {
             // Its bucket may be open again.
             let before = series
@@ -100,7 +100,7 @@ impl Demand {
             let key = &rule.destination;
             inspect(view, key, |it| demand.delete(key, it, from, to))?.transpose()?;
         }
-        Ok(demand)
+        Ok((demand, deletion))
     }
 
     /// Reserves the memory, or refuses the write. A page is in its value and in the write set.
@@ -182,16 +182,22 @@ impl Demand {
         Ok(late)
     }
 
-    fn delete(&mut self, key: &[u8], series: &Series<'_>, from: u64, to: u64) -> CommandResult {
-        let mut chunks = series.chunks(from, to, false)?;
-        while chunks.next_head()?.is_some() {
+    fn delete(
+        &mut self,
+        key: &[u8],
+        series: &Series<'_>,
+        from: u64,
+        to: u64,
+    ) -> CommandResult<Deletion> {
+        let deletion = series.deletion(from, to, || {
             self.bytes += REMOVAL_BYTES;
             self.budget.check(self.bytes)?;
-            self.spend(LOOKUP)?;
-        }
+            self.spend(LOOKUP)
+        })?;
         // The chunks at both ends.
         self.rewrite(key, series, 2 * series.header.chunk_bytes());
-        self.spend(2 * REWRITE * series.header.count.min(CHUNK_SAMPLES.into()))
+        self.spend(2 * REWRITE * series.header.count.min(CHUNK_SAMPLES.into()))?;
+        Ok(deletion)
     }
 
     /// Counts `runs` of the rules of a series, each with a copy of its header. Returns the rules.
@@ -233,7 +239,7 @@ pub(crate) fn madd_cost(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
 }
 
 pub(crate) fn del_cost(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    Ok(Demand::of_deletion(view, args)?.fuel)
+    Ok(Demand::of_deletion(view, args)?.0.fuel)
 }
 
 pub(crate) fn header_cost(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {

@@ -64,7 +64,7 @@ pub(super) fn del(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let (key, (from, to)) = (args.bytes()?, bounds(Words(args.rest()))?);
-    let demand = {
+    let (demand, deletion) = {
         let view = ctx.txn.view();
         let value = peek(&view, key)?;
         let series = Series::new(value.pages());
@@ -83,7 +83,7 @@ pub(super) fn del(
     let mut changes = Vec::new();
     edit(ctx.txn, key, &mut |series| {
         let old_last = series.header.tail.last().time;
-        out.integer(series.delete(from, to)? as i64);
+        out.integer(series.apply(&deletion)? as i64);
         changes = links::run_rules(series, &|rule, source| {
             rule.deleted(source, (from, to), old_last)
         })?;

@@ -22,6 +22,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 pub(crate) use self::effort::Effort;
+pub(crate) use self::paged::ColdPages;
 pub use self::paged::PagedObject;
 pub use self::ranks::{RankSelection, RankSpan};
 pub(crate) use self::reader::ElementReader;

@@ -1,23 +1,72 @@
 //! Reads of paged values. Their parts hold no pages, and read each one when a command asks for it.
 
+use std::cell::RefCell;
+
 use bytes::Bytes;
 
 use super::reader::ElementReader;
 use crate::Result;
 use crate::dataset::Dataset;
-use crate::dataset::format::record::PhysicalDb;
+use crate::dataset::checkpoint::copies::kept_ranges;
+use crate::dataset::format::record::{ElementPlace, PhysicalDb, Stored};
 use crate::dataset::memory::collection::LargeValue;
 use crate::dataset::object::Object;
 use crate::types::paged::{PageSource, Paged, Pages};
-use crate::types::{Elements, Kind};
+use crate::types::{Discard, Elements, Kind};
 
-impl PageSource for ElementReader<'_> {
+/// The most ranges that one change discards. Later reads check each of them. The pages of further ranges are removed one by one.
+const MAX_DISCARDS: usize = 64;
+
+/// The pages of a cold value, for one command.
+pub(crate) struct ColdPages<'d> {
+    reader: ElementReader<'d>,
+    /// The ranges that the command has removed, ordered by their starts.
+    discards: RefCell<Vec<Discard>>,
+}
+
+impl<'d> ColdPages<'d> {
+    pub(crate) fn new(dataset: &'d Dataset, place: ElementPlace, stored: &Stored) -> Self {
+        Self {
+            reader: dataset.reader(place, stored),
+            discards: RefCell::default(),
+        }
+    }
+
+    /// The deletions that the caller must carry out.
+    pub(crate) fn into_discards(self) -> Vec<Discard> {
+        self.discards.into_inner()
+    }
+}
+
+impl PageSource for ColdPages<'_> {
     fn page(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        Ok(self.find(key)?.map(|(_, page)| page))
+        let has_key = |it: &Discard| (&it.keys.start[..]..&it.keys.end[..]).contains(&key);
+        if self.discards.borrow().iter().any(has_key) {
+            return Ok(None);
+        }
+        Ok(self.reader.find(key)?.map(|(_, page)| page))
     }
 
     fn pages(&self, first: &[u8], last: &[u8], backwards: bool) -> Box<Elements<'_>> {
-        Box::new(self.walk(first, last, backwards))
+        // One more zero byte is the next possible key.
+        let end = [last, &[0]].concat();
+        let mut pieces = kept_ranges(&self.discards.borrow(), first, &end);
+        if backwards {
+            pieces.reverse();
+        }
+        let read =
+            move |(start, end): (Vec<u8>, Vec<u8>)| self.reader.between(&start, &end, backwards);
+        Box::new(pieces.into_iter().flat_map(read))
+    }
+
+    fn discard(&self, records: Discard) -> bool {
+        let mut discards = self.discards.borrow_mut();
+        let has_room = discards.len() < MAX_DISCARDS;
+        if has_room {
+            let at = discards.partition_point(|it| it.keys.start < records.keys.start);
+            discards.insert(at, records);
+        }
+        has_room
     }
 }
 
@@ -25,7 +74,7 @@ impl PageSource for ElementReader<'_> {
 pub struct PagedObject<'a> {
     /// The value. Its elements are not read.
     pub object: Object<'a>,
-    cold: Option<Box<(Paged, ElementReader<'a>)>>,
+    cold: Option<Box<(Paged, ColdPages<'a>)>>,
 }
 
 impl<'a> PagedObject<'a> {
@@ -41,7 +90,7 @@ impl<'a> PagedObject<'a> {
             let (place, meta) = stored.elements(db, dataset.hasher.position(key).slot)?;
             cold = Some(Box::new((
                 Paged::part(meta)?,
-                dataset.reader(place, stored),
+                ColdPages::new(dataset, place, stored),
             )));
         }
         Ok(Self { object, cold })

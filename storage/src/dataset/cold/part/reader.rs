@@ -69,10 +69,18 @@ impl<'d> ElementReader<'d> {
         to: &[u8],
         backwards: bool,
     ) -> impl Iterator<Item = Result<(Bytes, Bytes)>> + use<'d> {
-        let prefix = self.place.prefix();
-        let start = [&prefix[..], from].concat();
         // One more zero byte is the next possible key.
-        let end = [&prefix[..], to, &[0]].concat();
+        self.between(from, &[to, &[0]].concat(), backwards)
+    }
+
+    /// Like [`Self::walk`], for the keys from `start` up to `end`, which is excluded.
+    pub(super) fn between(
+        &self,
+        start: &[u8],
+        end: &[u8],
+        backwards: bool,
+    ) -> impl Iterator<Item = Result<(Bytes, Bytes)>> + use<'d> {
+        let [start, end] = [start, end].map(|key| [&self.place.prefix()[..], key].concat());
         self.records((&start, &end), backwards)
     }
 
