@@ -1,6 +1,7 @@
 //! A command costs what it touches. Each call of `reads.txt` runs on collections of one size and of a hundred times that size, and the
 //! records that it reads are counted: in memory, cold, in a script, and across Regions.
 
+mod loading;
 mod range_deletes;
 
 use std::collections::BTreeSet;

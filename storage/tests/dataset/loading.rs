@@ -283,10 +283,11 @@ fn frequently_used_collections_are_loaded_again() {
     assert!(uses > 300, "{uses} uses are less work than loading it");
     assert!(finish(&mut bench, load, |_, _| ()));
     assert_eq!(bench.dataset.stats().resident, 1);
-    // Where it takes much of the memory it stays on disk.
+    // Where it takes much of the memory, and that is not free, it stays on disk.
     let mut small = filled();
     small.options.limits.maxmemory_bytes = 8 << 20;
     small.reopen();
+    small.dataset.set_data_budget(1 << 20);
     for seed in 0..2 * uses as u64 {
         let mut view = small.view(0);
         view.focus([KeyNeed::new(b"set", [])], seed);
@@ -325,9 +326,10 @@ fn few_long_elements_are_not_loaded_under_the_lock() {
     while bench.dataset.load_next(1000).unwrap() {}
     assert_eq!(bench.dataset.stats().resident, 1, "only the short one");
     assert!(load_next(&mut bench, |_, _| ()));
-    // It would fit, but use alone gives it no more than an eighth.
+    // Memory is not free, and other keys make room for no more than an eighth.
     bench.options.limits.maxmemory_bytes = 64 << 20;
     bench.reopen();
+    bench.dataset.set_data_budget(1 << 20);
     let use_once = |seed| {
         let mut view = bench.view(0);
         view.focus([KeyNeed::new(b"long", [])], seed);
@@ -337,6 +339,7 @@ fn few_long_elements_are_not_loaded_under_the_lock() {
         bench.dataset.next_load().unwrap()
     };
     let load = (0..10_000).find_map(use_once).expect("it is used much");
+    assert!(!load.fits_free_memory());
     assert!(load.read(|_| ()).unwrap().is_none());
     // Memory has no room for it.
     bench.options.limits.maxmemory_bytes = 8 << 20;

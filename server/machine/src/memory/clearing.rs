@@ -80,6 +80,12 @@ impl<'m> Clearing<'m> {
         }
     }
 
+    /// Reserves free memory for the `bytes` read so far, in place of [`Self::has_read`]. Drops nothing.
+    pub(super) fn reserve(&mut self, bytes: u64) {
+        self.read = bytes;
+        self.headroom.set(bytes);
+    }
+
     /// Keeps room for the reply alone, once the object is accounted for.
     pub fn for_reply(mut self) -> Headroom {
         self.headroom.set(self.read);

@@ -25,7 +25,13 @@ impl Machine {
 
     fn read_and_install(&self, load: CollectionLoad) -> storage::Result<Option<Clearing<'_>>> {
         let (id, mut clearing) = (load.id(), Clearing::new(self));
-        let Some(mut loaded) = load.read(|read| clearing.has_read(read))? else {
+        // Room for a reply would push out other values in use, whose loads would then push out this one.
+        let fits = load.fits_free_memory();
+        let progress = |read| match fits {
+            true => clearing.reserve(read),
+            false => clearing.has_read(read),
+        };
+        let Some(mut loaded) = load.read(progress)? else {
             self.change().end_load(id);
             return Ok(None);
         };

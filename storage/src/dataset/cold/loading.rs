@@ -29,26 +29,19 @@ use crate::proto::shard::MovedKey;
 use crate::types::{Kind, Layout, Limits};
 use crate::{Result, level};
 
-/// A collection above `maxmemory` divided by this stays on disk, however much it is used.
-pub(crate) const LOADED_PARTS: u64 = 8;
+/// Other keys make room for a collection of up to `maxmemory` divided by this. A larger one is loaded only into free memory.
+const LOADED_PARTS: u64 = 8;
+/// Use brings a collection into free memory only if its size divided by this stays free. Otherwise it would soon be dropped again.
+const SPARE_PARTS: u64 = 8;
 /// The most changes that are read again under the lock at once. They take a few milliseconds.
 const CHANGES_AT_ONCE: usize = 2048;
 /// A load reports its progress each time it has read this many bytes.
 const PROGRESS_BYTES: u64 = 256 << 10;
 
-/// How much memory a load may take that no client waits for.
-#[derive(Clone, Copy)]
-pub(crate) enum LoadRoom {
-    /// `maxmemory` divided by [`LOADED_PARTS`]. The collection is in use, and other keys make room for it.
-    Share,
-    /// All free memory, if that is more.
-    Free,
-}
-
 /// The loads that have not begun, and the counter that numbers loads.
 #[derive(Default)]
 pub(crate) struct PendingLoads {
-    due: VecDeque<(PhysicalDb, Box<[u8]>, LoadRoom)>,
+    due: VecDeque<(PhysicalDb, Box<[u8]>)>,
     /// Copies of shared collections. Their changes are tracked already.
     copies: VecDeque<CollectionLoad>,
     begun: u64,
@@ -56,10 +49,10 @@ pub(crate) struct PendingLoads {
 
 impl PendingLoads {
     /// Queues the load of a collection that no client waits for.
-    pub(crate) fn push(&mut self, db: PhysicalDb, key: &[u8], room: LoadRoom) {
+    pub(crate) fn push(&mut self, db: PhysicalDb, key: &[u8]) {
         let mut due = self.due.iter();
-        if !due.any(|(other, known, _)| (*other, &**known) == (db, key)) {
-            self.due.push_back((db, key.into(), room));
+        if !due.any(|(other, known)| (*other, &**known) == (db, key)) {
+            self.due.push_back((db, key.into()));
         }
     }
 
@@ -82,6 +75,7 @@ pub struct CollectionLoad {
     source: LoadSource,
     /// The limit set by [`Self::within`].
     most_bytes: u64,
+    fits_free_memory: bool,
 }
 
 /// Which collection is loaded.
@@ -120,6 +114,11 @@ impl CollectionLoad {
     /// The id to pass to [`Dataset::end_load`] if the read fails.
     pub fn id(&self) -> LoadId {
         self.subject.id
+    }
+
+    /// Whether no client waits for the collection, and free memory has room for it. No other value need be dropped then.
+    pub fn fits_free_memory(&self) -> bool {
+        self.fits_free_memory
     }
 
     /// Estimates the collection's memory. Stops reading once the estimate exceeds `most_bytes`, and keeps no record.
@@ -323,6 +322,7 @@ impl Dataset {
             subject,
             source,
             most_bytes: u64::MAX,
+            fits_free_memory: false,
         }
     }
 
@@ -358,7 +358,7 @@ impl Dataset {
         if let Some(copy) = self.residency.loads.copies.pop_front() {
             return Ok(Some(copy));
         }
-        while let Some((db, key, room)) = self.residency.loads.due.pop_front() {
+        while let Some((db, key)) = self.residency.loads.due.pop_front() {
             let at = self.hasher.position(&key);
             if self.database(db).find(at, &key).is_some() {
                 continue;
@@ -367,9 +367,12 @@ impl Dataset {
             let Some(stored) = stored.filter(|stored| !stored.encoding.is_flat()) else {
                 continue;
             };
-            let room_bytes = self.room_for_load(room);
+            let free_bytes = self.free_bytes();
+            let room_bytes = self.load_share_bytes().max(free_bytes);
             if stored.guessed_footprint() < room_bytes {
-                let load = self.load_of(db, at.slot, &key, stored)?;
+                let fits = stored.footprint().is_some_and(|bytes| bytes < free_bytes);
+                let mut load = self.load_of(db, at.slot, &key, stored)?;
+                load.fits_free_memory = fits;
                 return Ok(Some(load.within(room_bytes)));
             }
         }
@@ -430,15 +433,20 @@ impl Dataset {
         self.database_mut(id.db).write_set.unfollow(id.number);
     }
 
-    /// The most bytes for a load that no client waits for.
-    fn room_for_load(&self, room: LoadRoom) -> u64 {
-        let free_bytes = match room {
-            LoadRoom::Share => 0,
-            LoadRoom::Free => self
-                .drop_above_bytes()
-                .saturating_sub(self.bytes_to_weigh()),
-        };
-        let share = self.capacity.share_bytes(LOADED_PARTS);
-        share.map_or(u64::MAX, |share| share.max(free_bytes))
+    /// Whether a cold collection that is in use, and takes `bytes` once it is loaded, belongs in memory.
+    pub(super) fn fits_if_used(&self, bytes: u64) -> bool {
+        bytes < self.load_share_bytes()
+            || bytes.saturating_add(bytes / SPARE_PARTS) < self.free_bytes()
+    }
+
+    /// The most bytes for which other keys make room, if no client waits for the load.
+    fn load_share_bytes(&self) -> u64 {
+        self.capacity.share_bytes(LOADED_PARTS).unwrap_or(u64::MAX)
+    }
+
+    /// The bytes that can be loaded before any value is dropped.
+    fn free_bytes(&self) -> u64 {
+        self.drop_above_bytes()
+            .saturating_sub(self.bytes_to_weigh())
     }
 }

@@ -26,7 +26,6 @@ use super::memory::entry::{BoxedValue, Entry, Flat};
 use crate::Result;
 use crate::ids::{ALL_DB_COUNT, SLOT_COUNT};
 use layers::Layers;
-use loading::LoadRoom;
 use part::LOADED_MAX_ELEMENTS;
 
 /// One call stops when it has loaded or swept this much. It holds the lock, and one record may stand for thousands of elements.
@@ -220,12 +219,11 @@ impl Dataset {
         at: Position,
         key: &[u8],
         stored: &Stored,
-        room: LoadRoom,
     ) -> Result<()> {
         if !self.takes_as_long_as(LOADED_MAX_ELEMENTS + 1, (db, at.slot), stored)? {
             return self.install_record(db, at, key, stored);
         }
-        self.residency.loads.push(db, key, room);
+        self.residency.loads.push(db, key);
         Ok(())
     }
 

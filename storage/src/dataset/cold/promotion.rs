@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::SLICE_BYTES;
-use super::loading::{LOADED_PARTS, LoadRoom};
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{PhysicalDb, RecordKey, Stored, elements_of};
 use crate::ids::LogIndex;
+use crate::types::Size;
 use crate::{Result, random};
 
 /// Keys that may be noted between two calls of [`Dataset::promote`]; further ones stay on disk.
@@ -45,7 +45,7 @@ struct WantedKey {
 }
 
 /// The record of a flat value, and the checkpoint whose state it is.
-pub(super) struct ReadRecord {
+struct ReadRecord {
     stored: Stored,
     checkpoint_index: LogIndex,
 }
@@ -73,7 +73,7 @@ impl Promotions {
         self.queue.get_mut().keys.extend(wanted);
     }
 
-    pub(super) fn push(&self, db: PhysicalDb, key: &[u8], read: Option<Box<ReadRecord>>) {
+    fn push(&self, db: PhysicalDb, key: &[u8], read: Option<Box<ReadRecord>>) {
         // If the lock is taken, its holder is noting another key. Skipping this key does no harm.
         if let Some(mut queue) = self.queue.try_lock()
             && queue.keys.len() < WANTED_MAX
@@ -114,13 +114,19 @@ impl Dataset {
         let Ok(meta) = stored.meta() else {
             return;
         };
-        let elements = elements_of(meta);
-        if self
-            .residency
-            .promotions
-            .is_drawn((elements / ELEMENTS_PER_USE).max(USES_PER_LOAD))
-            && self.has_room_for(stored, LOADED_PARTS)
-        {
+        let uses = (elements_of(meta) / ELEMENTS_PER_USE).max(USES_PER_LOAD);
+        self.load_one_in(uses, db, key, stored.guessed_footprint());
+    }
+
+    /// Notes that one page of a paged value was read from the disk. One command may read thousands, so the pages count besides the
+    /// command. On average, the value is loaded when it has been read [`USES_PER_LOAD`] times over.
+    pub(super) fn note_use_of_page(&self, db: PhysicalDb, key: &[u8], size: Size) {
+        self.load_one_in(size.nodes.max(1) * USES_PER_LOAD, db, key, size.bytes);
+    }
+
+    /// Chooses a collection of `bytes` to be loaded, once in `uses` calls on average.
+    fn load_one_in(&self, uses: u64, db: PhysicalDb, key: &[u8], bytes: u64) {
+        if self.residency.promotions.is_drawn(uses) && self.fits_if_used(bytes) {
             self.residency.promotions.push(db, key, None);
         }
     }
@@ -139,7 +145,7 @@ impl Dataset {
                 None => self.read_if_cold(db, at, &key)?,
             };
             if let Some(stored) = stored {
-                self.load_now_or_later(db, at, &key, &stored, LoadRoom::Share)?;
+                self.load_now_or_later(db, at, &key, &stored)?;
             }
         }
         Ok(seen)

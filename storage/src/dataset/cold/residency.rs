@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::loading::{LoadRoom, PendingLoads};
+use super::loading::PendingLoads;
 use super::promotion::Promotions;
 use super::schedule::first_expiry_of_entry_ms;
 use super::{DiskPosition, SLICE_BYTES};
@@ -164,11 +164,11 @@ impl Dataset {
             return Ok(());
         }
         if self.is_pending(db, &RecordKey::new(&self.hasher, db, at, key)) {
-            // This record is outdated. A cache must count the key all the same, or one that is written all the time could grow for ever.
-            if self.capacity.wants_all_keys() {
-                self.residency.promotions.push(db, key, None);
-            }
-            return Ok(());
+            // This record is outdated: the key was deleted, or a part of it was changed, as by the entries that a start replays.
+            return match self.read_if_cold(db, at, key)? {
+                Some(newest) => self.load_now_or_later(db, at, key, &newest),
+                None => Ok(()),
+            };
         }
         if !self.owns(at.slot) && !stored.encoding.is_flat() {
             self.moving.arrived.insert((db, key.into()));
@@ -178,7 +178,7 @@ impl Dataset {
         whole.attach(&*self.engine, || {
             RecordKey::new(&self.hasher, db, at, key).to_vec()
         })?;
-        self.load_now_or_later(db, at, key, &whole, LoadRoom::Free)?;
+        self.load_now_or_later(db, at, key, &whole)?;
         if self.capacity.is_memory_cache()
             && let Some(entry) = self.database(db).find(at, key)
         {

@@ -83,7 +83,7 @@ impl Txn<'_> {
             return self.edit_whole(at, key, change_whole);
         };
         // The change reads through the write set, so its records go there only afterwards.
-        let disk = ColdPages::new(self.dataset, part.place, &part.stored);
+        let disk = ColdPages::new(self.dataset, key, part.place, &part.stored);
         let value = part.object.paged().ok_or_else(|| wrong_type(key))?;
         let mut changed = value.clone();
         let mut pages = changed.pages_mut_above(Some(&disk));

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use super::Txn;
 use crate::dataset::checkpoint::copies::{CopySnapshot, PendingCopy};
 use crate::dataset::cold::footprint;
-use crate::dataset::cold::loading::LoadRoom;
 use crate::dataset::cold::part::{ELEMENT_BYTES, LOADED_MAX_ELEMENTS};
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordHeader, Stored, elements_of};
@@ -429,7 +428,7 @@ impl Txn<'_> {
         } else if self.dataset.capacity.process_limit_bytes() == 0 {
             // A cache, and a store without a limit, keep all keys in memory.
             let loads = &mut self.dataset.residency.loads;
-            loads.push(to.db, to.key, LoadRoom::Free);
+            loads.push(to.db, to.key);
         }
     }
 

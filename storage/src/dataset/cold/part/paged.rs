@@ -12,24 +12,40 @@ use crate::dataset::format::record::{ElementPlace, PhysicalDb, Stored};
 use crate::dataset::memory::collection::LargeValue;
 use crate::dataset::object::Object;
 use crate::types::paged::{PageSource, Paged, Pages};
-use crate::types::{Discard, Elements, Kind};
+use crate::types::{Discard, Elements, Kind, Size};
 
 /// The most ranges that one change discards. Later reads check each of them. The pages of further ranges are removed one by one.
 const MAX_DISCARDS: usize = 64;
 
 /// The pages of a cold value, for one command.
 pub(crate) struct ColdPages<'d> {
+    dataset: &'d Dataset,
+    key: Box<[u8]>,
+    size: Size,
     reader: ElementReader<'d>,
     /// The ranges that the command has removed, ordered by their starts.
     discards: RefCell<Vec<Discard>>,
 }
 
 impl<'d> ColdPages<'d> {
-    pub(crate) fn new(dataset: &'d Dataset, place: ElementPlace, stored: &Stored) -> Self {
+    pub(crate) fn new(
+        dataset: &'d Dataset,
+        key: &[u8],
+        place: ElementPlace,
+        stored: &Stored,
+    ) -> Self {
         Self {
+            dataset,
+            key: key.into(),
+            size: stored.size().unwrap_or_default(),
             reader: dataset.reader(place, stored),
             discards: RefCell::default(),
         }
+    }
+
+    fn note_use(&self) {
+        self.dataset
+            .note_use_of_page(self.reader.place.db, &self.key, self.size);
     }
 
     /// The deletions that the caller must carry out.
@@ -44,6 +60,7 @@ impl PageSource for ColdPages<'_> {
         if self.discards.borrow().iter().any(has_key) {
             return Ok(None);
         }
+        self.note_use();
         Ok(self.reader.find(key)?.map(|(_, page)| page))
     }
 
@@ -56,7 +73,12 @@ impl PageSource for ColdPages<'_> {
         }
         let read =
             move |(start, end): (Vec<u8>, Vec<u8>)| self.reader.between(&start, &end, backwards);
-        Box::new(pieces.into_iter().flat_map(read))
+        Box::new(
+            pieces
+                .into_iter()
+                .flat_map(read)
+                .inspect(|_| self.note_use()),
+        )
     }
 
     fn discard(&self, records: Discard) -> bool {
@@ -90,7 +112,7 @@ impl<'a> PagedObject<'a> {
             let (place, meta) = stored.elements(db, dataset.hasher.position(key).slot)?;
             cold = Some(Box::new((
                 Paged::part(meta)?,
-                ColdPages::new(dataset, place, stored),
+                ColdPages::new(dataset, key, place, stored),
             )));
         }
         Ok(Self { object, cold })
