@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use resp::Frame;
-use storage::level::NEWEST;
+use storage::level::{EXACT_LAST_ITEMS, NEWEST, PAGED_TYPES};
 use storage::random;
 use storage::rdb::file::{FilePart, FileReader};
 use storage::rdb::{self, Value};
@@ -11,6 +11,7 @@ use storage::types::Kind;
 use storage::types::paged::Format;
 
 use super::cluster::{Cluster, Mode};
+use super::script_work::Replica;
 
 fn say(cluster: &mut Cluster, command: &str) -> Frame {
     cluster.run(&Vec::from_iter(command.split(' ').map(str::as_bytes)))
@@ -70,6 +71,19 @@ fn an_array_acts_as_an_ordered_map() {
                 Frame::Array(expected)
             );
         }
+    }
+}
+
+#[test]
+fn a_script_sees_the_last_items_of_redis_8_8_below_the_level() {
+    let script = "local items = redis.call('arlastitems', 'a', 9)
+        for at, item in ipairs(items) do items[at] = item or '-' end
+        return table.concat(items)";
+    for (level, items) in [(PAGED_TYPES, "-d-"), (EXACT_LAST_ITEMS, "ab-d")] {
+        let replica = Replica::at(level);
+        replica.apply(&["ARINSERT", "a", "a", "b", "c", "d", "e"]);
+        replica.apply(&["ARDEL", "a", "2", "4"]);
+        assert_eq!(replica.apply(&["EVAL", script, "0"]), items);
     }
 }
 

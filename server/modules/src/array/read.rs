@@ -6,13 +6,14 @@ use commands::error::{CommandError, CommandResult};
 use itoa::Buffer;
 use resp::{Mark, Writer};
 use storage::dataset::View;
+use storage::level::EXACT_LAST_ITEMS;
 
 use super::layout::{Array, Head, MAX_INDEX, Span};
 use super::leaf::{self, Leaf};
 use super::meter::{LEAF_FUEL, Meter, value_fuel};
 use super::{lookup, parse, peek, reply_index};
 
-/// The most indexes of one ARGETRANGE, as in Redis.
+/// The most indexes of one ARGETRANGE, as in Redis. ARLASTITEMS may return more only if the array has as many elements.
 const MAX_RANGE: u64 = 1_000_000;
 /// The fuel for finding an element.
 pub(super) const SEARCH_FUEL: u64 = 24;
@@ -132,12 +133,19 @@ pub(super) fn lastitems(
     let backwards = args.flag("REV");
     args.finish()?;
     lookup(ctx, key, &mut |array| {
-        let (count, start, mut meter) = (
-            array.head.count.min(count as u64),
-            out.mark(),
-            Meter::new(ctx, array),
-        );
-        let mut spans = array.head.latest(array.head.cursor, count);
+        let head = array.head;
+        // Below the level, a gap takes the place of an older element, as in Redis 8.8.
+        let (end, count) = match ctx.view.dataset().level() >= EXACT_LAST_ITEMS {
+            true => (head.cursor.min(head.len), head.len.min(count as u64)),
+            false => (head.cursor, head.count.min(count as u64)),
+        };
+        if count > head.count.max(MAX_RANGE) {
+            return Err(CommandError::reply(format!(
+                "ERR count exceeds maximum of {MAX_RANGE} items"
+            )));
+        }
+        let (start, mut meter) = (out.mark(), Meter::new(ctx, array));
+        let mut spans = head.latest(end, count);
         if !backwards {
             spans.reverse();
         }

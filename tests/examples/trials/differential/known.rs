@@ -76,6 +76,8 @@ const KNOWN: &[(&[Other], &str, Rule)] = &[
     })),
     // Valkey writes coordinates with 17 decimals, and Redis with as few as it needs.
     (VALKEY, "GEOPOS GEOSEARCH GEORADIUS GEORADIUS_RO GEORADIUSBYMEMBER GEORADIUSBYMEMBER_RO", Rule::Allow(|_, ours, theirs| same_numbers(ours, theirs))),
+    // Redis 8.8 omits an old element for each gap, and may begin beyond the last element. TinyKV follows later versions.
+    (REDIS, "ARLASTITEMS", Rule::Allow(differs_by_gaps)),
     // Each server builds its own graph, and rounds in its own way.
     (REDIS, "VADD VSIM VRANDMEMBER", Rule::Avoid(super::vector_sets::is_avoided)),
     (REDIS, "VADD VREM VSETATTR VSIM VCARD VDIM VINFO VISMEMBER VEMB VGETATTR VLINKS VRANDMEMBER VRANGE", Rule::Allow(super::vector_sets::same)),
@@ -107,6 +109,19 @@ fn ends_with_fields(command: &Command, step: i64) -> bool {
 fn repeats_word(command: &Command) -> bool {
     let is_word = |arg: &[u8]| arg.iter().all(u8::is_ascii_uppercase);
     (1..command.len()).any(|at| is_word(&command[at]) && command[..at].contains(&command[at]))
+}
+
+/// Whether two replies to ARLASTITEMS differ only because the array has gaps, or ends before its cursor.
+fn differs_by_gaps(command: &Command, ours: &Frame, theirs: &Frame) -> bool {
+    let Some((ours, theirs)) = ours.as_slice().zip(theirs.as_slice()) else {
+        return is(ours, "ERR count exceeds maximum") && !theirs.is_error();
+    };
+    let is_gap = |item: &Frame| item.as_bytes().is_none();
+    let (newest, has_theirs) = match command.len() > 3 {
+        true => (theirs.first(), ours.starts_with(theirs)),
+        false => (theirs.last(), ours.ends_with(theirs)),
+    };
+    newest.is_some_and(is_gap) || (has_theirs && ours.iter().any(is_gap))
 }
 
 /// Equal, but for the last digits of numbers.

@@ -10,7 +10,8 @@ pub(super) const CASES: &[Case] = &[
     &[
         Works("ARMSET a 0 x 18446744073709551614 y; ARSCAN a 0 18446744073709551614; DUMP a"),
         Works("AROP a 0 18446744073709551614 SUM; ARDELRANGE a <10000|1 18446744073709551613 >"),
-        Works("ARLASTITEMS a 9223372036854775807; ARRING a 9223372036854775807 z"),
+        Fails("ARLASTITEMS a 9223372036854775807", "exceeds maximum"),
+        Works("ARLASTITEMS a 1000; ARRING a 9223372036854775807 z"),
         Fails("ARGETRANGE a 0 18446744073709551614", "exceeds maximum"),
     ],
     // Long values: repeated, moved and searched.
