@@ -19,6 +19,7 @@
 //! | [`dataset`] | the Region's memory: databases, objects, expiry, the write set and its checkpoint |
 //! | `cpu_cache` | memory that will be read soon |
 //! | [`random`] | numbers that follow from a seed |
+//! | [`shared_map`] | an ordered map whose clones share their memory |
 //! | [`sum`] | byte counts that are summed over the Regions of a node |
 //! | [`rdb`] | DUMP payloads and RDB files |
 //! | [`types`] | the data types behind keys, in memory: flat when small, structures of their own when large |
@@ -43,6 +44,7 @@ pub mod proto;
 pub mod random;
 pub mod rdb;
 pub mod shard;
+pub mod shared_map;
 pub mod skew;
 pub mod snapshot;
 pub mod sum;
