@@ -181,7 +181,11 @@ impl Drop for Arena {
 }
 
 impl Image {
-    fn new(chunks: Vec<(usize, Vec<u8>)>) -> Self {
+    fn new(mut chunks: Vec<(usize, Vec<u8>)>) -> Self {
+        chunks.shrink_to_fit();
+        for (_, chunk) in &mut chunks {
+            chunk.shrink_to_fit();
+        }
         Image {
             chunks,
             is_spread: false,
@@ -219,6 +223,13 @@ impl Image {
             };
             parts.chunks.iter().any(holds)
         })
+    }
+
+    /// The memory that it takes in the cache, in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        /// Its entries in the cache, and its own allocations.
+        const OWN_BYTES: usize = 192;
+        OWN_BYTES + size_of_val(&self.chunks[..]) + self.size()
     }
 
     /// In bytes.

@@ -68,6 +68,7 @@ mod to_reply;
 use bytes::BytesMut;
 
 pub use edition::Edition;
+pub use images::{compiled_code_bytes, limit_compiled_code};
 pub use library::{Flags, Function, Library};
 pub use script::Script;
 pub use state::Lua;
