@@ -52,9 +52,7 @@ use smallvec::SmallVec;
 use storage::dataset::{Ahead, Dataset, LargeSlots, Taken, Txn, WARM_KEYS};
 use storage::ids::{DB_COUNT, DbIndex, LogIndex, Term};
 use storage::level::{self, Level};
-use storage::proto::command::{
-    Origin, RaftCmdResponse, Request, RequestHeader, Upload, UsersMessage,
-};
+use storage::proto::command::{Origin, RaftCmdResponse, Request, RequestHeader, Upload};
 use storage::proto::shard::Elsewhere;
 use storage::proto::store::{ClusterSettings, Pause};
 
@@ -438,21 +436,15 @@ impl Machine {
         self.note_commits(dataset);
         self.note_indexes(dataset);
         self.note_shard(dataset);
-        self.note_catalog(dataset)
-    }
-
-    fn note_catalog(&self, dataset: &Dataset) -> storage::Result<()> {
-        self.note_primary(dataset);
-        self.note_pause(dataset);
-        self.note_settings(dataset);
+        self.note_catalog(dataset);
         self.note_users(dataset)
     }
 
-    fn note_users(&self, dataset: &Dataset) -> storage::Result<()> {
-        let users = Arc::new(Users::decode(dataset.catalog().users())?);
-        self.applied_users.store(Arc::clone(&users));
-        self.users.learn(users);
-        Ok(())
+    /// Publishes the catalog, except for the users.
+    fn note_catalog(&self, dataset: &Dataset) {
+        self.note_primary(dataset);
+        self.note_pause(dataset);
+        self.note_settings(dataset);
     }
 }
 
@@ -673,17 +665,6 @@ impl Execution<'_, '_> {
         } else {
             self.replies.clear();
         }
-    }
-
-    /// Replies 1 if the users are replaced, and 0 if another change came first.
-    fn replace_users(&mut self, change: &UsersMessage) -> storage::Result<()> {
-        let is_replaced = self.txn.replace_users(change.version, &change.table);
-        if is_replaced {
-            self.txn.note_reply(&change.table);
-            self.machine.note_users(self.txn.dataset())?;
-        }
-        Writer::new(&mut self.replies, Protocol::Resp2).integer(is_replaced.into());
-        Ok(())
     }
 
     /// Adds a part to an upload, or executes the command that completes it. Writes no reply if the upload is lost.

@@ -57,6 +57,9 @@ pub(super) fn install(
     follow(shared, &["lfu-log-factor", "lfu-decay-time"], |_, new| {
         set_counting(new)
     });
+    follow(shared, &["maxmemory"], |_, new| {
+        commands::script::limit_compiled_code(&new.node_limits())
+    });
     follow(shared, &names(insight::ROWS), |shared, new| {
         new.insight.apply_to(&shared.store.insight)
     });

@@ -66,6 +66,7 @@ impl Dataset {
         }
         self.databases.mapping.sort_unstable();
         self.catalog.programs.clear();
+        self.forget_catalog_items();
         self.residency.loads.forget_due();
         self.uploads.clear();
         self.checked = None;

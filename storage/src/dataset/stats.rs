@@ -132,7 +132,7 @@ impl Dataset {
         databases.all(|database| database.counts.total() == 0)
     }
 
-    /// Accounted bytes: objects, tables, indexes, the write set and the checkpoint under way.
+    /// Accounted bytes: objects, tables, indexes, the catalog, the write set and the checkpoint under way.
     pub fn memory_used(&self) -> u64 {
         self.data_bytes() + self.waiting_bytes()
     }
@@ -143,15 +143,16 @@ impl Dataset {
         let data: usize = databases
             .map(super::memory::database::Database::data_bytes)
             .sum();
-        (data + self.catalog.vocabulary.bytes()) as u64 + self.databases.index_bytes()
+        let catalog = self.catalog.memory_bytes() + self.databases.definition_bytes();
+        (data + catalog) as u64 + self.databases.index_bytes()
     }
 
-    /// Accounted bytes of what waits to be written to disk: the write set and the checkpoint under way.
+    /// Accounted bytes of what waits to be written to disk: the write set, the catalog's changes and the checkpoint under way.
     pub(super) fn waiting_bytes(&self) -> u64 {
         let sets = self.databases.iter();
         let waiting: usize = sets.map(|database| database.write_set.memory_bytes()).sum();
         let frozen = self.frozen.as_deref().map_or(0, Frozen::memory_bytes);
-        (waiting + frozen) as u64
+        (waiting + self.catalog.unsaved_bytes() + frozen) as u64
     }
 
     /// Figures for INFO.

@@ -580,7 +580,7 @@ pub struct Catalog {
     pub version: u64,
     #[prost(uint32, tag = "3")]
     pub level: u32,
-    /// as in their system record; empty: unchanged
+    /// encoded StoredUsers; empty: unchanged
     #[prost(bytes = "bytes", tag = "4")]
     pub users: ::prost::bytes::Bytes,
     #[prost(message, optional, tag = "5")]
@@ -601,6 +601,9 @@ pub struct Catalog {
     /// all other words are removed
     #[prost(bool, tag = "12")]
     pub replaces_words: bool,
+    /// `indexes` has only the changed ones; one without arguments is removed
+    #[prost(bool, tag = "13")]
+    pub keeps_other_indexes: bool,
 }
 /// Adds words to a dictionary or a group of synonyms, or removes them.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use tests::process::{Client, Cluster, until};
+use tests::process::{Client, Cluster, Server, until};
 
 const MOVE: &str = "local amount = tonumber(ARGV[1]) redis.call('decrby', KEYS[1], amount) redis.call('incrby', KEYS[2], amount) \
                     redis.call('rpush', 'moves', amount) return amount";
@@ -178,5 +178,53 @@ fn the_leaders_limit_ends_a_script_on_every_node_and_after_a_restart() {
         let mut client = node.client();
         assert_eq!(client.text(&["READONLY"]), "OK");
         assert_eq!(client.text(&["GET", "turns"]), turns);
+    }
+}
+
+fn memory(client: &mut Client, field: &str) -> u64 {
+    client.info("memory", field).parse().expect("a number")
+}
+
+#[test]
+fn compiled_code_is_counted_and_evicted() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), &["--maxmemory", "64mb"]);
+    let mut client = server.client();
+    // Each library takes over 2 MB once it is loaded, and the cache has 16 MB.
+    for number in 0..16 {
+        let library = format!(
+            "#!lua name=l{number}\nlocal text = 'x' for i = 1, 20 do text = text .. text end \
+             redis.register_function('f{number}', function() return #text + {number} end)"
+        );
+        let name = client.text(&["FUNCTION", "LOAD", &library]);
+        assert_eq!(name, format!("l{number}"));
+    }
+    for number in 0..16 {
+        let reply = client.text(&["FCALL", &format!("f{number}"), "0"]);
+        assert_eq!(reply, ((1 << 20) + number).to_string());
+    }
+    let used = memory(&mut client, "used_memory");
+    assert!((8 << 20..18 << 20).contains(&used), "{used}");
+    assert_eq!(client.text(&["FUNCTION", "FLUSH"]), "OK");
+    assert_eq!(memory(&mut client, "used_memory_scripts"), 0);
+}
+
+#[test]
+fn changes_of_the_catalog_alone_start_a_checkpoint() {
+    let dir = tempfile::tempdir().expect("a directory");
+    // A checkpoint is due at 1 MB of changes.
+    let server = Server::start(dir.path(), &["--maxmemory", "16mb"]);
+    let mut client = server.client();
+    let script = format!("return '{}'", "x".repeat(1 << 20));
+    let words: Vec<_> = (0..1100).map(|it| format!("{it:01000}")).collect();
+    let mut add = vec!["FT.DICTADD", "dictionary"];
+    add.extend(words.iter().map(String::as_str));
+    for command in [&["SCRIPT", "LOAD", &script][..], &add] {
+        let before = memory(&mut client, "used_memory_dataset");
+        client.text(command);
+        assert!(memory(&mut client, "used_memory_dataset") > before + (1 << 20));
+        until("the change is saved", || {
+            (memory(&mut client, "mem_not_counted_for_evict") == 0).then_some(())
+        });
     }
 }

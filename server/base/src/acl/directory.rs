@@ -8,12 +8,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use commands::docs;
+use parking_lot::Mutex;
+use storage::dataset::StoredUsers;
 use storage::level::{Level, NEWEST, SAFEGUARDS};
 use tokio::sync::watch;
 
 use super::log::AclLog;
 use super::profile::Profile;
 use super::selector::Selector;
+use super::user::User;
 use super::users::Users;
 
 /// The newest known users, the commands' profiles, and the log of refusals.
@@ -22,6 +25,8 @@ pub struct CommandDirectory {
     newest: watch::Sender<Arc<Users>>,
     /// The version of `newest`, for connections that check it before every command.
     version: AtomicU64,
+    /// The change that led to `newest`, unless that came as a whole. Another node is usually only this far behind.
+    last_change: Mutex<Option<StoredUsers>>,
     /// By the commands' own names, whatever `rename-command` says.
     commands: BTreeMap<&'static str, Profile>,
     /// The refusals, for ACL LOG.
@@ -33,7 +38,7 @@ pub struct CommandDirectory {
 impl CommandDirectory {
     /// The `configured` users apply until there are replicated ones.
     pub fn new(configured: Users, commands: impl IntoIterator<Item = Profile>) -> Self {
-        warn_of_unknown_names(&Users::default(), &configured);
+        warn_of_unknown_names(&Users::default(), configured.iter());
         let commands = commands
             .into_iter()
             .map(|command| (command.spec.name, command));
@@ -44,17 +49,41 @@ impl CommandDirectory {
         }
     }
 
-    /// Adopts committed users, unless newer ones are known.
-    pub fn learn(&self, users: Arc<Users>) {
+    /// Adopts committed users, unless newer ones are known. They were read from `stored`.
+    pub fn learn(&self, users: Arc<Users>, stored: &StoredUsers) {
         self.newest.send_if_modified(|known| {
             let is_newer = users.version() > known.version();
             if is_newer {
-                warn_of_unknown_names(known, &users);
+                warn_of_unknown_names(known, users.named_in(stored));
+                *self.last_change.lock() = stored.base().map(|_| stored.clone());
                 self.version.store(users.version(), Ordering::Release);
                 *known = users;
             }
             is_newer
         });
+    }
+
+    /// Adopts committed users or changes, unless newer ones are known. Returns false if the changes are since a version that it lacks.
+    pub fn learn_stored(&self, stored: &StoredUsers) -> storage::Result<bool> {
+        let known = self.newest();
+        if stored.version > known.version()
+            && let Some(users) = known.after(stored)?
+        {
+            self.learn(Arc::new(users), stored);
+        }
+        Ok(self.version() >= stored.version)
+    }
+
+    /// What a node that has this version lacks, if anything.
+    pub fn newer_than(&self, version: u64) -> Option<StoredUsers> {
+        let newest = self.newest();
+        let change = self.last_change().filter(|it| it.base() == Some(version));
+        (newest.version() > version).then(|| change.unwrap_or_else(|| newest.encode()))
+    }
+
+    /// The change that led to the newest users. `None` if they came as a whole.
+    pub fn last_change(&self) -> Option<StoredUsers> {
+        self.last_change.lock().clone()
     }
 
     /// The users for connections.
@@ -93,8 +122,8 @@ impl CommandDirectory {
 }
 
 /// Logs the unknown names in each changed user's rules, because a mistyped name leaves a command allowed.
-fn warn_of_unknown_names(before: &Users, after: &Users) {
-    for user in after.iter() {
+fn warn_of_unknown_names<'u>(before: &Users, after: impl Iterator<Item = &'u Arc<User>>) {
+    for user in after {
         let selectors = user.selectors();
         let names: Vec<_> = selectors.iter().flat_map(Selector::unknown_names).collect();
         if !names.is_empty()

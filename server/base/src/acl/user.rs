@@ -287,6 +287,13 @@ impl User {
         [b"user ", &join(self.fields())[..]].concat()
     }
 
+    /// The bytes of the name, the passwords and the rules. Flags do not count, so that a user can always be disabled.
+    pub(super) fn rule_bytes(&self) -> usize {
+        let passwords = self.passwords.iter().flatten().map(|it| it.0.len());
+        let selectors = self.selectors.iter().map(|it| it.describe().len());
+        self.name.len() + passwords.chain(selectors).sum::<usize>()
+    }
+
     /// The replicated line. Tabs separate the selectors, because a pattern may end with a parenthesis.
     pub(super) fn encode(&self) -> Vec<u8> {
         [

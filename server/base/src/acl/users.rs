@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use commands::error::{CommandError, CommandResult};
 use storage::dataset::StoredUsers;
+use storage::shared_map::SharedMap;
 
 use super::error::RuleError;
 use super::orders::CompletedOrders;
@@ -17,12 +19,17 @@ use super::user::{PasswordHash, User};
 /// The user of a connection that has not sent AUTH. It always exists.
 pub const DEFAULT_USER: &[u8] = b"default";
 
-/// One version of the table of users.
+/// The most users, and the most bytes of their names, passwords and rules. One entry carries all of them to a new Region.
+const MAX_USERS: usize = 100_000;
+const MAX_RULE_BYTES: usize = 32 << 20;
+
+/// One version of the table of users. A clone costs O(1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Users {
     /// 0: these users are not replicated.
     version: u64,
-    by_name: BTreeMap<Bytes, Arc<User>>,
+    by_name: SharedMap<Bytes, Arc<User>>,
+    rule_bytes: usize,
     pub(super) done: CompletedOrders,
 }
 
@@ -36,7 +43,8 @@ impl Users {
     fn of(version: u64, users: impl IntoIterator<Item = User>) -> Self {
         let mut all = Self {
             version,
-            by_name: BTreeMap::new(),
+            by_name: SharedMap::default(),
+            rule_bytes: 0,
             done: CompletedOrders::default(),
         };
         all.insert(User::unrestricted(DEFAULT_USER));
@@ -46,7 +54,9 @@ impl Users {
 
     fn insert(&mut self, user: User) {
         if !self.done.take_in(user.name()) {
-            self.by_name.insert(user.name().clone(), Arc::new(user));
+            self.rule_bytes += user.rule_bytes();
+            let replaced = self.by_name.insert(user.name().clone(), Arc::new(user));
+            self.rule_bytes -= replaced.map_or(0, |it| it.rule_bytes());
         }
     }
 
@@ -102,17 +112,56 @@ impl Users {
         Err(mistakes.join(". "))
     }
 
-    /// Reads replicated users.
+    /// Reads a table that has all replicated users.
     pub fn decode(stored: &StoredUsers) -> storage::Result<Self> {
-        let lines = stored.table.split(|byte| *byte == b'\n');
-        let users: Option<Vec<_>> = lines
-            .filter(|line| !line.is_empty())
-            .map(User::decode)
-            .collect();
-        let users = users.ok_or_else(|| {
-            storage::Error::corrupt("users", format!("version {}", stored.version))
-        })?;
-        Ok(Self::of(stored.version, users))
+        let users = Self::default().after(stored)?;
+        users.ok_or_else(|| corrupt(stored))
+    }
+
+    /// The users of the version of `stored`. `None` if it has only the changes since another version than this one.
+    pub fn after(&self, stored: &StoredUsers) -> storage::Result<Option<Self>> {
+        let mut users = match stored.base() {
+            None => Self::default(),
+            Some(base) if base == self.version => self.clone(),
+            Some(_) => return Ok(None),
+        };
+        users.version = stored.version;
+        for (name, line) in stored.lines() {
+            match line {
+                Some(line) => users.insert(User::decode(line).ok_or_else(|| corrupt(stored))?),
+                None => _ = users.remove(name),
+            }
+        }
+        Ok(Some(users))
+    }
+
+    /// The replicated form of the changes since `before`, for nodes that have [`storage::level::BOUNDED_CATALOG`]. It has all users if
+    /// those of `before` are not replicated, or if a mark has changed.
+    pub fn encode_since(&self, before: &Self) -> StoredUsers {
+        if before.version == 0 || self.done != before.done {
+            return self.encode();
+        }
+        let changes = self.by_name.changes_since(&before.by_name);
+        let lines = changes.map(|(name, user)| (&name[..], user.map(|it| it.encode())));
+        StoredUsers::of_changes(before.version, self.version, lines)
+    }
+
+    /// The users that a table adds or may have changed.
+    pub fn named_in<'a>(&'a self, stored: &'a StoredUsers) -> impl Iterator<Item = &'a Arc<User>> {
+        stored.lines().filter_map(|(name, _)| self.get(name))
+    }
+
+    /// Rejects users that have grown since `before`, and exceed a limit.
+    pub fn check_limits(&self, before: &Self) -> CommandResult {
+        if self.by_name.len() <= MAX_USERS.max(before.by_name.len())
+            && self.rule_bytes <= MAX_RULE_BYTES.max(before.rule_bytes)
+        {
+            return Ok(());
+        }
+        Err(CommandError::reply(format!(
+            "ERR too many users: the limit is {MAX_USERS} users or {} MB of rules. Remove some with ACL DELUSER",
+            MAX_RULE_BYTES >> 20
+        )))
     }
 
     /// The replicated form: one line for each user.
@@ -135,7 +184,7 @@ impl Users {
 
     /// All users, ordered by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<User>> {
-        self.by_name.values()
+        self.by_name.iter().map(|(_, user)| user)
     }
 
     /// The user of this name.
@@ -145,7 +194,7 @@ impl Users {
 
     /// The user `default`.
     pub fn default_user(&self) -> &Arc<User> {
-        &self.by_name[DEFAULT_USER]
+        self.get(DEFAULT_USER).expect("it cannot be removed")
     }
 
     /// The present state of a user from an earlier version. `None` if it was deleted, even if the name is in use again.
@@ -196,13 +245,20 @@ impl Users {
 
     /// Deletes a user other than `default`. True if there was one.
     pub fn remove(&mut self, name: &[u8]) -> bool {
-        name != DEFAULT_USER && self.by_name.remove(name).is_some()
+        if name != DEFAULT_USER
+            && let Some(removed) = self.by_name.remove(name)
+        {
+            self.rule_bytes -= removed.rule_bytes();
+            return true;
+        }
+        false
     }
 
     /// ACL LOAD. Users whose names stay keep their connections.
     pub fn replace_all(&mut self, others: &Self) {
         let users = others.iter().map(|user| self.stamped(User::clone(user)));
-        self.by_name = Self::of(self.version, users).by_name;
+        let replaced = Self::of(self.version, users);
+        (self.by_name, self.rule_bytes) = (replaced.by_name, replaced.rule_bytes);
     }
 
     /// Gives a user the identity of the existing user of that name, or else a new identity.
@@ -212,6 +268,10 @@ impl Users {
             .map_or(self.version + 1, |known| known.created);
         user
     }
+}
+
+fn corrupt(stored: &StoredUsers) -> storage::Error {
+    storage::Error::corrupt("users", format!("version {}", stored.version))
 }
 
 impl User {

@@ -21,17 +21,17 @@ pub const fn edition(level: Level) -> Edition {
     }
 }
 
-/// The compiled form of a source, for each edition.
-struct ByEdition<T>([OnceLock<T>; Edition::ALL.len()]);
+/// The compiled form of a source, for each edition. Boxed, because most stay empty.
+struct ByEdition<T>([OnceLock<Box<T>>; Edition::ALL.len()]);
 
-fn slot<T: Send + Sync + 'static>(program: &Program, edition: Edition) -> &OnceLock<T> {
+fn slot<T: Send + Sync + 'static>(program: &Program, edition: Edition) -> &OnceLock<Box<T>> {
     let made = program.made(|_| ByEdition::<T>(Default::default()));
     &made.0[edition as usize]
 }
 
 /// Caches the freshly compiled form of a program's source.
 pub(super) fn keep<T: Send + Sync + 'static>(program: &Program, edition: Edition, compiled: T) {
-    slot(program, edition).get_or_init(|| compiled);
+    slot(program, edition).get_or_init(|| Box::new(compiled));
 }
 
 /// A program that the Region keeps, compiled when it is first needed.
@@ -52,6 +52,7 @@ pub(super) fn compiled<T: Send + Sync + 'static>(
             .fold(compile(&program.source, edition), |made, earlier| {
                 made.or_else(|_| compile(&program.source, *earlier))
             })
+            .map(Box::new)
             .unwrap_or_else(|error| panic!("a source that was kept does not compile: {error}"))
     })
 }

@@ -1,17 +1,19 @@
 //! FUNCTION LOAD, DELETE, FLUSH, LIST, DUMP, RESTORE and HELP.
 
 use std::collections::BTreeSet;
+use std::ops::Deref;
 
 use bytes::{Bytes, BytesMut};
 use lua::{Edition, Host, Library, LogLevel, Stop};
 use resp::Writer;
-use storage::dataset::{Dataset, Program, Programs};
+use storage::dataset::{Dataset, FunctionIndex, Program, Registered};
 use storage::rdb;
 
 use super::compiled::with_lua;
 use super::docs;
 use super::editions::{self, edition};
 use super::keep::{is_flush_mode, unkeyed};
+use super::limits::LibraryQuota;
 use crate::args::Args;
 use crate::budget::{self, Budget};
 use crate::context::{ReadContext, WriteContext};
@@ -76,6 +78,27 @@ pub fn library(program: &Program, edition: Edition) -> &Library {
     })
 }
 
+/// The index of the functions that the Region keeps. It holds a lock: drop it before the next call.
+pub fn functions(dataset: &Dataset) -> impl Deref<Target = FunctionIndex> {
+    let edition = edition(dataset.level());
+    dataset.programs().functions(edition as u8, move |program| {
+        let library = library(program, edition);
+        let names = library.functions().iter();
+        Registered {
+            names: names
+                .map(|it| it.name.to_ascii_lowercase().as_bytes().into())
+                .collect(),
+            text_bytes: text_bytes(library),
+        }
+    })
+}
+
+/// The bytes of the names and descriptions of a library's functions.
+pub(super) fn text_bytes(library: &Library) -> usize {
+    let bytes = |it: &lua::Function| it.name.len() + it.description.as_ref().map_or(0, Vec::len);
+    library.functions().iter().map(bytes).sum()
+}
+
 /// A loaded library that the Region does not keep yet.
 struct Loaded<'a> {
     name: &'a [u8],
@@ -111,17 +134,11 @@ impl<'a> Loaded<'a> {
     }
 }
 
-/// The names of the functions of the libraries that stay.
-fn function_names(
-    programs: &Programs,
-    edition: Edition,
-    stays: impl Fn(&[u8]) -> bool,
-) -> impl Iterator<Item = &str> {
-    programs
-        .libraries()
-        .filter(move |(name, _)| stays(name))
-        .flat_map(move |(_, program)| library(program, edition).functions())
-        .map(|function| &*function.name)
+/// Whether a library that `stays` has a function of this name.
+fn has_function(dataset: &Dataset, function: &str, stays: impl Fn(&[u8]) -> bool) -> bool {
+    let index = functions(dataset);
+    let libraries = index.libraries_of(function.as_bytes());
+    libraries.iter().any(|it| stays(it))
 }
 
 /// The name in the first line: `#!lua name=mylib`.
@@ -186,8 +203,8 @@ fn load(
     }
     let source = args.bytes()?;
     let name = name(source)?;
-    let programs = ctx.txn.dataset().programs();
-    if !replaces && programs.has_library(name) {
+    let dataset = ctx.txn.dataset();
+    if !replaces && dataset.programs().library(name).is_some() {
         return Err(CommandError::quoting([
             b"ERR Library '",
             name,
@@ -195,9 +212,12 @@ fn load(
         ]));
     }
     let edition = edition(ctx.txn.level());
-    let of_others = || function_names(programs, edition, |other| other != name);
-    let is_taken = |new: &str| of_others().any(|known| known.eq_ignore_ascii_case(new));
-    Loaded::new(source, edition, Budget::of_txn(ctx.txn), is_taken)?.keep(ctx);
+    let is_taken = |new: &str| has_function(dataset, new, |other| other != name);
+    let loaded = Loaded::new(source, edition, Budget::of_txn(ctx.txn), is_taken)?;
+    let mut quota = LibraryQuota::of(dataset);
+    quota.remove(name);
+    quota.add(name, source, &loaded.library)?;
+    loaded.keep(ctx);
     out.bulk(name);
     Ok(())
 }
@@ -321,15 +341,18 @@ fn restore(
     let sources = sources.map_err(|error| CommandError::reply(error.to_string()))?;
     let edition = edition(ctx.txn.level());
     let mut restored: Vec<Loaded<'_>> = Vec::new();
-    let programs = ctx.txn.dataset().programs();
-    let mut to_come: BTreeSet<&[u8]> = sources.iter().filter_map(|it| name(it).ok()).collect();
-    let known = function_names(programs, edition, |it| !flushes && !to_come.contains(it));
-    let mut known: BTreeSet<_> = known.map(str::to_ascii_lowercase).collect();
+    let dataset = ctx.txn.dataset();
+    let names: BTreeSet<&[u8]> = sources.iter().filter_map(|it| name(it).ok()).collect();
+    let mut quota = LibraryQuota::of(dataset);
+    match flushes {
+        true => quota.remove_all(),
+        false => names.iter().for_each(|it| quota.remove(it)),
+    }
+    let (mut new_libraries, mut new_functions) = (BTreeSet::new(), BTreeSet::<String>::new());
     for source in &sources {
         let new = name(source)?;
-        let in_payload = !to_come.remove(new);
-        let is_kept = !flushes && programs.has_library(new);
-        if in_payload || (is_kept && !replaces) {
+        let is_kept = !flushes && dataset.programs().library(new).is_some();
+        if !new_libraries.insert(new) || (is_kept && !replaces) {
             return Err(CommandError::quoting([
                 b"ERR Library ",
                 new,
@@ -337,10 +360,12 @@ fn restore(
             ]));
         }
         let loaded = Loaded::new(source, edition, Budget::of_txn(ctx.txn), |new| {
-            known.contains(&new.to_ascii_lowercase())
+            new_functions.contains(&new.to_ascii_lowercase())
+                || has_function(dataset, new, |it| !flushes && !names.contains(it))
         })?;
+        quota.add(new, source, &loaded.library)?;
         let functions = loaded.library.functions().iter();
-        known.extend(functions.map(|function| function.name.to_ascii_lowercase()));
+        new_functions.extend(functions.map(|function| function.name.to_ascii_lowercase()));
         restored.push(loaded);
     }
     if flushes {
@@ -355,11 +380,10 @@ fn restore(
 pub fn reply_if_done(dataset: &Dataset, args: &[&[u8]], reply: &[u8]) -> Option<Bytes> {
     let complaint = reply.strip_prefix(b"-ERR Library ")?.trim_ascii_end();
     let is_kept = |source: &[u8]| {
-        complaint.ends_with(b"already exists")
-            && dataset
-                .programs()
-                .libraries()
-                .any(|(_, kept)| kept.source == source)
+        let kept = name(source)
+            .ok()
+            .and_then(|it| dataset.programs().library(it));
+        complaint.ends_with(b"already exists") && kept.is_some_and(|it| it.source == source)
     };
     let (verb, given) = (args.get(1)?.to_ascii_lowercase(), *args.get(2)?);
     let mut success = BytesMut::new();

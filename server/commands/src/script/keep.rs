@@ -4,8 +4,7 @@ use resp::Writer;
 use storage::level::{REDIS_8, SCRIPTS};
 
 use super::compiled::{Compiled, digest};
-use super::docs;
-use super::{edition, parse_digest};
+use super::{docs, edition, limits, parse_digest};
 use crate::args::Args;
 use crate::budget;
 use crate::context::{ReadContext, WriteContext};
@@ -54,6 +53,9 @@ fn load(
     if !known {
         budget::reserve_script(ctx.txn, source)?;
     }
+    if !ctx.txn.dataset().programs().is_loaded(&digest) {
+        limits::check_new_script(ctx.txn.dataset(), source)?;
+    }
     let compiled = (!known)
         .then(|| Compiled::new(source, edition(ctx.txn.level())))
         .transpose()?;
@@ -86,7 +88,7 @@ fn show(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> Com
     Ok(())
 }
 
-/// SCRIPT FLUSH [ASYNC | SYNC]: always quick, so the mode makes no difference.
+/// SCRIPT FLUSH [ASYNC | SYNC]: the mode makes no difference.
 fn flush(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,

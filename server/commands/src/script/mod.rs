@@ -9,6 +9,7 @@ mod editions;
 mod function;
 mod keep;
 mod key_use;
+mod limits;
 mod tokens;
 mod wait;
 
@@ -24,8 +25,9 @@ use super::spec::{DataCommand, DataHandler, Flags, Group};
 pub use super::reply::help_lines;
 pub use compiled::{Compiled, declared, digest, lua_bytes, of_program, with_lua};
 pub use editions::edition;
-pub use function::{library, reply_if_done};
+pub use function::{functions, library, reply_if_done};
 pub use key_use::keeps_to_declared_keys;
+pub use limits::limit_compiled_code;
 pub use wait::{parse_wait, parse_wait_aof};
 
 /// The handler of a command that runs a script or function.
@@ -96,26 +98,24 @@ pub struct Kept {
     pub libraries: u64,
     /// Their functions.
     pub functions: u64,
-    /// The total size of all sources.
+    /// Their memory, including `compiled_bytes`.
     pub bytes: u64,
+    /// The memory of the compiled code of the whole process. It is no part of a data set's memory.
+    pub compiled_bytes: u64,
 }
 
 impl Kept {
     /// Counts the scripts and libraries of `dataset`.
     pub fn of(dataset: &Dataset) -> Self {
-        let (programs, edition) = (dataset.programs(), edition(dataset.level()));
-        let (scripts, bytes) = programs.scripts();
-        let mut kept = Self {
-            scripts: scripts as u64,
-            bytes: bytes as u64,
-            ..Self::default()
-        };
-        for (_, program) in programs.libraries() {
-            kept.libraries += 1;
-            kept.functions += library(program, edition).functions().len() as u64;
-            kept.bytes += program.source.len() as u64;
+        let (programs, functions) = (dataset.programs(), functions(dataset).functions());
+        let compiled_bytes = lua::compiled_code_bytes() as u64;
+        Self {
+            scripts: programs.scripts().0 as u64,
+            libraries: programs.library_totals().0 as u64,
+            functions: functions as u64,
+            bytes: programs.memory_bytes() as u64 + compiled_bytes,
+            compiled_bytes,
         }
-        kept
     }
 }
 

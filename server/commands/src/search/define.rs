@@ -6,8 +6,8 @@ use bytes::Bytes;
 use resp::Writer;
 use search::{KeyType, Schema};
 use storage::dataset::{Dataset, Indexes, SearchIndex};
-use storage::ids::DbIndex;
-use storage::level::SEARCH_PAGES;
+use storage::ids::{DB_COUNT, DbIndex};
+use storage::level::{BOUNDED_CATALOG, SEARCH_PAGES};
 
 use super::{find, initial_scan};
 use crate::args::{Args, is_one_of};
@@ -19,6 +19,8 @@ use crate::traits::NewerForm;
 /// The most indexes of a database, and the most aliases.
 const MAX_INDEXES: usize = 1000;
 const MAX_NAME_BYTES: usize = 1024;
+/// The most memory of the definitions and aliases of all databases. One record holds them all. More are rejected.
+const MAX_DEFINITION_BYTES: usize = 64 << 20;
 
 /// These drops delete the keys unless they are told not to.
 const OLD_DROPS: &[&str] = &["FT.DROP", "FT._DROPIFX"];
@@ -94,6 +96,21 @@ fn check_new_name(name: &[u8], count: usize, what: &str) -> CommandResult {
     }
 }
 
+/// Rejects a command that adds this much memory to the definitions and aliases, if they would exceed their limit.
+fn check_room(ctx: &WriteContext<'_, '_>, bytes: usize) -> CommandResult {
+    // The staging databases of a copy will replace the others, so they have a limit of their own.
+    let first = ctx.txn.db().get() / DB_COUNT * DB_COUNT;
+    let databases = ctx.txn.dataset().databases();
+    let used = (first..first + DB_COUNT).map(|it| databases.definition_bytes_of(DbIndex(it)));
+    if ctx.txn.level() < BOUNDED_CATALOG || used.sum::<usize>() + bytes <= MAX_DEFINITION_BYTES {
+        return Ok(());
+    }
+    Err(CommandError::reply(format!(
+        "SEARCH_LIMIT_OVER Index definitions and aliases may take {} MB at most",
+        MAX_DEFINITION_BYTES >> 20
+    )))
+}
+
 /// A definition with an option that older members refuse.
 pub(super) static NEWER_OPTIONS: NewerForm = NewerForm {
     level: SEARCH_PAGES,
@@ -155,11 +172,9 @@ pub(super) fn create<const IS_LENIENT: bool>(
             Some(rest) if initial_scan::check_skip(ctx, &prefixes)? => copied(&rest),
             _ => copied(arguments),
         };
-        ctx.txn.set_index(SearchIndex::new(
-            Bytes::copy_from_slice(name),
-            arguments,
-            prefixes,
-        ));
+        let index = SearchIndex::new(Bytes::copy_from_slice(name), arguments, prefixes);
+        check_room(ctx, index.definition_bytes())?;
+        ctx.txn.set_index(index);
     } else if !IS_LENIENT {
         return Err(CommandError::reply(
             "SEARCH_INDEX_EXISTS Index already exists",
@@ -212,7 +227,9 @@ pub(super) fn alter<const IS_LENIENT: bool>(
         if skips_scan {
             initial_scan::check_skip(ctx, &index.prefixes)?;
         }
-        ctx.txn.set_index(index.altered(copied(&arguments)));
+        let altered = index.altered(copied(&arguments));
+        check_room(ctx, altered.definition_bytes() - index.definition_bytes())?;
+        ctx.txn.set_index(altered);
     }
     out.ok();
     Ok(())
@@ -290,6 +307,7 @@ pub(super) fn update_alias(
     }
     if !indexes.aliases().contains_key(alias) {
         check_new_name(alias, indexes.aliases().len(), "aliases")?;
+        check_room(ctx, Indexes::alias_bytes(alias))?;
     }
     ctx.txn.set_alias(alias, Some(name));
     out.ok();

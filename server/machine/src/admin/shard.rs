@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use commands::script;
 use prost::Message;
-use storage::dataset::Dataset;
+use storage::dataset::{Dataset, StoredUsers};
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{ShardCommand, ShardCommandResult};
 use storage::shard::Shard;
@@ -68,7 +68,13 @@ impl Execution<'_, '_> {
             Some(Action::Script(source)) => {
                 drop(self.txn.keep_script(script::digest(source), source, false))
             }
-            Some(Action::Catalog(_)) => self.machine.note_catalog(self.txn.dataset())?,
+            Some(Action::Catalog(catalog)) => {
+                self.machine.note_catalog(self.txn.dataset());
+                if let Some(change) = StoredUsers::decode(&catalog.users) {
+                    self.machine
+                        .note_changed_users(self.txn.dataset(), &change)?;
+                }
+            }
             Some(Action::Follow(_)) => self.machine.note_primary(self.txn.dataset()),
             // A Redis replica would get only some of the writes.
             Some(Action::TurnOn(_)) => self.machine.backlog.end(),

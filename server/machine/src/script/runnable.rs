@@ -71,15 +71,16 @@ impl Runnable {
 /// The function of this name, whatever its case.
 fn function(dataset: &Dataset, name: &[u8]) -> Option<Runnable> {
     let edition = script::edition(dataset.level());
-    dataset.programs().libraries().find_map(|(_, program)| {
-        let mut functions = script::library(program, edition).functions().iter();
-        let at =
-            functions.position(|function| function.name.as_bytes().eq_ignore_ascii_case(name))?;
-        Some(Runnable {
-            program: Arc::clone(program),
-            edition,
-            function: Some(at),
-        })
+    let index = script::functions(dataset);
+    let program = dataset
+        .programs()
+        .library(index.libraries_of(name).first()?)?;
+    let mut functions = script::library(program, edition).functions().iter();
+    let at = functions.position(|it| it.name.as_bytes().eq_ignore_ascii_case(name))?;
+    Some(Runnable {
+        program: Arc::clone(program),
+        edition,
+        function: Some(at),
     })
 }
 

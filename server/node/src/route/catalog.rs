@@ -15,12 +15,12 @@ use commands::spec::DataHandler;
 use futures_util::future::join_all;
 use machine::{Call, framing};
 use parking_lot::RwLock;
-use storage::dataset::Digest;
+use storage::dataset::{CatalogSnapshot, Digest};
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::command::Request;
 use storage::proto::remote::SyncedCatalog;
+use storage::proto::shard::Empty;
 use storage::proto::shard::shard_command::Action;
-use storage::proto::shard::{Catalog, Empty};
 
 use super::{Regions, RouteResult, Target, ok_if_ended};
 use crate::region::Region;
@@ -119,10 +119,14 @@ impl Regions {
         }
     }
 
-    async fn send_catalog_to(&self, region: &Arc<Region>, whole: &Catalog) -> Result<(), Failure> {
+    async fn send_catalog_to(
+        &self,
+        region: &Arc<Region>,
+        whole: &CatalogSnapshot,
+    ) -> Result<(), Failure> {
         // If the command has no effect, the Region had a higher version than expected, but still below this one. So the loop ends.
         loop {
-            let lacking = region.memory().lacking_of(whole.clone());
+            let lacking = region.memory().lacking_of(whole);
             if self
                 .propose_idempotent(region.id(), Action::Catalog(lacking))
                 .await?
@@ -237,10 +241,10 @@ impl Regions {
     }
 }
 
-fn name_of(catalog: &Catalog) -> SyncedCatalog {
+fn name_of(catalog: &CatalogSnapshot) -> SyncedCatalog {
     SyncedCatalog {
-        version: catalog.version,
-        level: catalog.level,
+        version: catalog.version(),
+        level: catalog.level().0,
     }
 }
 

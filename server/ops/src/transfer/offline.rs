@@ -130,7 +130,7 @@ impl Offline {
             .machine
             .apply(&mut dataset, index, FIRST_TERM, data, answer)?;
         drop(dataset.take_garbage());
-        if dataset.databases().write_set_bytes() >= self.checkpoint_bytes {
+        if dataset.changed_bytes() >= self.checkpoint_bytes {
             drop(dataset);
             self.checkpoint()?;
         }

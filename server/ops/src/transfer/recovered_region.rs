@@ -57,7 +57,7 @@ pub fn make(
     // Purges leftover keys: the recovered Region may own their slots, and they are only a part of those slots' keys.
     while data.apply_shard_command(Action::Purge(PURGE_KEYS), now_ms)? {}
     let whole = root.memory().whole_catalog();
-    let lacking = data.read().lacking_of(whole);
+    let lacking = data.read().lacking_of(&whole);
     data.apply_shard_command(Action::Catalog(lacking), now_ms)?;
     let index = data.index().next();
     (data.machine.change().begin(index, FIRST_TERM, now_ms, 0))

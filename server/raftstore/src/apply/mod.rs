@@ -252,15 +252,13 @@ impl ApplyWorker {
         }
         let dataset = self.dataset().read();
         let limit = dataset.checkpoint_bytes(self.options.checkpoint_bytes);
-        dataset.databases().write_set_bytes() as u64 > self.budget.changed.allowance(limit as u64)
+        dataset.changed_bytes() as u64 > self.budget.changed.allowance(limit as u64)
     }
 
     /// Reports how much the next checkpoints will write, so that ordinary writes leave that much disk space free.
     fn owe(&self) {
         let dataset = self.dataset().read();
-        self.budget
-            .changed
-            .set(dataset.databases().write_set_bytes() as u64);
+        self.budget.changed.set(dataset.changed_bytes() as u64);
         self.options
             .reserve
             .owe(&self.budget.debt, dataset.unsaved_bytes() as u64);
@@ -449,13 +447,13 @@ impl ApplyWorker {
         let (bytes, changed, is_urgent, limit, is_awaited) = {
             let dataset = self.dataset().read();
             let limit = dataset.checkpoint_bytes(self.options.checkpoint_bytes);
-            let has_changes = dataset.databases().write_set_records() > 0;
+            let has_changes = dataset.has_changes();
             let is_urgent = dataset.has_new_flush()
                 || dataset.databases().has_pending_copy()
                 || dataset.catalog().has_new_users()
                 || (has_changes && dataset.limit(Resource::Disk).is_exceeded());
             (
-                dataset.databases().write_set_bytes(),
+                dataset.changed_bytes(),
                 has_changes || is_urgent,
                 is_urgent,
                 limit,

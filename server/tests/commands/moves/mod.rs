@@ -3,6 +3,8 @@
 //!
 //! `MOVE_SEEDS=100..900` runs other seeds.
 
+mod catalog;
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -75,7 +77,8 @@ impl Trial {
                     .apply_shard_command(FIRST_REGION, Action::AddRegion(Default::default()))
                     .took_effect
             );
-            let catalog = trial.regions[0].machine.change().whole_catalog();
+            let whole = trial.regions[0].machine.change().whole_catalog();
+            let catalog = trial.regions[at].machine.change().lacking_of(&whole);
             assert!(
                 trial
                     .apply_shard_command(id(at), Action::Catalog(catalog))

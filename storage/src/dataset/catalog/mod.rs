@@ -2,20 +2,24 @@
 //! dictionaries, settings, the pause, and any Redis Cluster copy.
 //!
 //! It changes only in the Root, which counts the changes. Each other Region has a copy, which a shard command brings up to date.
+//!
+//! All of it stays in memory, and counts as data. The commands that add to it enforce its limits, so stored data of any size opens.
 
+pub(super) mod functions;
+pub(super) mod journal;
 pub(super) mod primary;
 pub(super) mod programs;
+pub(super) mod update;
 pub(super) mod users;
 pub(super) mod vocabulary;
 
 use std::sync::Arc;
 
 use super::Dataset;
-use crate::proto::shard::Catalog;
 use crate::proto::store::{ClusterSettings, Pause};
-use crate::{Error, Result};
+use journal::{Item, Journal};
 use programs::Programs;
-use users::StoredUsers;
+use users::UserTable;
 
 /// This setting exists while the data is a cache, whose keys may be evicted. No directive has this name.
 pub const CACHE_SETTING: &str = "cache";
@@ -26,21 +30,21 @@ pub struct StoredCatalog {
     pub(super) programs: Programs,
     pub(super) vocabulary: vocabulary::Vocabulary,
     pub(super) pause: Pause,
-    users: StoredUsers,
-    has_new_users: bool,
+    pub(super) users: UserTable,
+    pub(super) journal: Journal,
     /// Named texts that only the server understands, except for those that allow or forbid eviction.
     settings: ClusterSettings,
 }
 
 impl StoredCatalog {
     /// The users as of the last entry executed.
-    pub fn users(&self) -> &StoredUsers {
+    pub fn users(&self) -> &UserTable {
         &self.users
     }
 
     /// Whether the users changed and no checkpoint was begun since.
     pub fn has_new_users(&self) -> bool {
-        self.has_new_users
+        self.users.unsaved_bytes() > 0
     }
 
     /// The settings as of the last entry executed.
@@ -60,20 +64,17 @@ impl StoredCatalog {
         &self.pause
     }
 
-    pub(super) fn set_users(&mut self, users: StoredUsers) {
-        (self.users, self.has_new_users) = (users, true);
+    /// The memory of the programs, users and words.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.programs.memory_bytes()
+            + self.users.memory_bytes()
+            + self.vocabulary.bytes()
+            + self.journal.bytes()
     }
 
-    /// The record of the users, if they have changed since the last call.
-    pub(super) fn take_new_users(&mut self) -> Option<bytes::Bytes> {
-        std::mem::take(&mut self.has_new_users).then(|| self.users.encode())
-    }
-
-    /// Loads that record.
-    pub(super) fn load_users(&mut self, record: &[u8]) -> Result<()> {
-        let users = StoredUsers::decode(record);
-        self.users = users.ok_or_else(|| Error::corrupt("users", "no version"))?;
-        Ok(())
+    /// The memory of their changes since the last freeze.
+    pub(super) fn unsaved_bytes(&self) -> usize {
+        self.programs.unsaved_bytes() + self.users.unsaved_bytes() + self.vocabulary.unsaved_bytes()
     }
 }
 
@@ -90,40 +91,6 @@ impl Dataset {
         self.catalog.settings = settings;
     }
 
-    /// The whole catalog. It costs one pointer copy for each script, library and word.
-    pub fn whole_catalog(&self) -> Catalog {
-        self.catalog_after(0)
-    }
-
-    /// The same for Regions that have at least this version. It may leave out the words that they have.
-    pub fn catalog_after(&self, version: u64) -> Catalog {
-        let (words, replaces_words) = self.words_after(version);
-        Catalog {
-            base: 0,
-            version: self.shard.catalog(),
-            level: self.level().0,
-            users: self.catalog.users.encode(),
-            settings: Some(self.catalog.settings.clone()),
-            pause: Some(self.catalog.pause),
-            programs: self.catalog.programs.loaded(),
-            script_flushes: self.shard.script_flushes(),
-            copy: self.shard.map().copy(),
-            indexes: self.databases.definitions(),
-            words,
-            replaces_words,
-        }
-    }
-
-    /// Reduces the Root's `whole` catalog to the changes that this Region's copy lacks.
-    pub fn lacking_of(&self, mut whole: Catalog) -> Catalog {
-        whole.base = self.shard.catalog();
-        whole.programs = self.catalog.programs.changes_to(whole.programs);
-        if whole.users == self.catalog.users.encode() {
-            whole.users.clear();
-        }
-        whole
-    }
-
     /// Counts a change of the catalog, if this is the Root of a sharded cluster.
     pub(super) fn count_catalog_change(&mut self, flushes_scripts: bool) {
         if self.shard.is_sharded() && self.shard.is_root() {
@@ -135,27 +102,20 @@ impl Dataset {
         }
     }
 
-    /// Applies a catalog update. Returns true if the copy then has the update's version, or a later one.
-    pub(super) fn adopt_catalog(&mut self, catalog: &Catalog) -> Result<bool> {
-        if catalog.base != self.shard.catalog() || catalog.version <= catalog.base {
-            return Ok(self.shard.catalog() >= catalog.version);
+    /// Notes the programs or users that the last counted change has affected.
+    pub(super) fn note_catalog_items(&mut self, items: impl IntoIterator<Item = Item>) {
+        if !(self.shard.is_sharded() && self.shard.is_root()) {
+            return self.forget_catalog_items();
         }
-        if let Some(users) = StoredUsers::decode(&catalog.users) {
-            self.catalog.set_users(users);
+        for item in items {
+            self.catalog.journal.push(self.shard.catalog(), item);
         }
-        self.set_settings(catalog.settings.clone().unwrap_or_default());
-        self.catalog.pause = catalog.pause.unwrap_or_default();
-        self.databases.adopt_definitions(&catalog.indexes);
-        self.adopt_words(catalog);
-        if catalog.script_flushes != self.shard.script_flushes() {
-            self.catalog.programs.forget_cached();
-        }
-        for program in &catalog.programs {
-            self.catalog.programs.adopt(program).ok_or_else(|| {
-                Error::corrupt("catalog", format!("a program named {:?}", program.name))
-            })?;
-        }
-        Arc::make_mut(&mut self.shard).set_catalog(catalog.version, catalog.script_flushes);
-        Ok(true)
+    }
+
+    /// Makes the next update of each Region compare all programs and users.
+    pub(super) fn forget_catalog_items(&mut self) {
+        // Without sharding, a change has no version of its own.
+        let version = self.shard.catalog() + u64::from(!self.shard.is_sharded());
+        self.catalog.journal.forget(version);
     }
 }

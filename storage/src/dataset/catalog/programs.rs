@@ -4,12 +4,16 @@
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_128;
 
+use super::functions::{FunctionIndex, LazyIndex, Registered};
 use crate::dataset::format::record::{put_varint, take_varint};
 use crate::proto::shard::CatalogProgram;
+use crate::shared_map::SharedMap;
 
 /// The SHA-1 of a script's source.
 pub type Digest = [u8; 20];
@@ -17,6 +21,12 @@ pub type Digest = [u8; 20];
 /// The most scripts, and bytes of scripts, that are cached after being run but not loaded. The oldest are evicted first.
 const MOST_CACHED: usize = 512;
 const MOST_CACHED_BYTES: usize = 16 << 20;
+
+/// The memory of a script and of a library, besides the source and the compiled code, which has a cache of its own.
+const SCRIPT_BYTES: usize = 450;
+const LIBRARY_BYTES: usize = 550;
+/// The memory of a change that waits for a checkpoint, besides its name and source.
+const CHANGE_BYTES: usize = 128;
 
 /// The source of a script or library, and its cached compiled form.
 pub struct Program {
@@ -53,22 +63,32 @@ struct Script {
 }
 
 /// All scripts and libraries.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub struct Programs {
-    scripts: BTreeMap<Digest, Script>,
+    scripts: SharedMap<Digest, Script>,
+    /// The bytes of the sources of all scripts.
+    script_bytes: usize,
     /// The scripts that may be evicted, oldest first.
     cached: BTreeMap<u64, Digest>,
     cached_bytes: usize,
     next: u64,
     /// The number of evicted scripts.
     pub(crate) evicted: u64,
-    libraries: BTreeMap<Box<[u8]>, Arc<Program>>,
+    libraries: SharedMap<Arc<[u8]>, Arc<Program>>,
+    library_bytes: usize,
+    /// Shared with the copies that have the same libraries, so that a lookup in any of them serves all.
+    functions: Arc<LazyIndex>,
     /// Names of records that the next checkpoint writes or deletes.
     changed: BTreeSet<Vec<u8>>,
+    unsaved_bytes: usize,
 }
 
 pub(crate) const SCRIPT: u8 = b's';
 pub(crate) const LIBRARY: u8 = b'l';
+pub(crate) const LONG_LIBRARY: u8 = b'L';
+
+/// The longest name of a system record that fits into a key of the engine.
+const MAX_RECORD_NAME_BYTES: usize = u16::MAX as usize - 11;
 
 impl Programs {
     /// The script of this digest.
@@ -76,15 +96,20 @@ impl Programs {
         self.scripts.get(digest).map(|script| &script.program)
     }
 
-    /// How many scripts there are, and their bytes.
+    /// The number of scripts, and the bytes of their sources.
     pub fn scripts(&self) -> (usize, usize) {
-        let sources = self.scripts.values().map(|script| &script.program.source);
-        (self.scripts.len(), sources.map(Bytes::len).sum())
+        (self.scripts.len(), self.script_bytes)
     }
 
-    /// Whether there is a library of this name.
-    pub fn has_library(&self, name: &[u8]) -> bool {
-        self.libraries.contains_key(name)
+    /// The same for the scripts that were loaded, and not only run.
+    pub fn loaded_scripts(&self) -> (usize, usize) {
+        let count = self.scripts.len() - self.cached.len();
+        (count, self.script_bytes - self.cached_bytes)
+    }
+
+    /// The library of this name.
+    pub fn library(&self, name: &[u8]) -> Option<&Arc<Program>> {
+        self.libraries.get(name)
     }
 
     /// All libraries by name.
@@ -94,6 +119,52 @@ impl Programs {
             .map(|(name, program)| (&**name, program))
     }
 
+    /// The number of libraries, and the bytes of their sources.
+    pub fn library_totals(&self) -> (usize, usize) {
+        (self.libraries.len(), self.library_bytes)
+    }
+
+    /// The functions of all libraries in this `edition` of Lua. `register` is called for each library that is not indexed yet.
+    /// The result holds a lock: drop it before the next call.
+    pub fn functions(
+        &self,
+        edition: u8,
+        register: impl Fn(&Program) -> Registered,
+    ) -> impl Deref<Target = FunctionIndex> {
+        self.functions
+            .get(edition, &self.libraries, move |it| register(it))
+    }
+
+    /// The memory of all scripts and libraries, without their compiled code. A compiled form has a second copy of its source.
+    pub fn memory_bytes(&self) -> usize {
+        self.scripts.len() * SCRIPT_BYTES
+            + self.libraries.len() * LIBRARY_BYTES
+            + 2 * (self.script_bytes + self.library_bytes)
+            + self.functions.memory_bytes()
+    }
+
+    pub(crate) fn unsaved_bytes(&self) -> usize {
+        self.unsaved_bytes
+    }
+
+    /// A copy that is never saved. It shares the loaded scripts and the libraries, so their number does not add to its cost.
+    pub(crate) fn shared(&self) -> Self {
+        Self {
+            scripts: self.scripts.clone(),
+            cached: self.cached.clone(),
+            libraries: self.libraries.clone(),
+            functions: Arc::clone(&self.functions),
+            changed: BTreeSet::new(),
+            unsaved_bytes: 0,
+            ..*self
+        }
+    }
+
+    fn note_changed(&mut self, name: Vec<u8>, source_bytes: usize) {
+        self.unsaved_bytes += CHANGE_BYTES + name.len() + source_bytes;
+        self.changed.insert(name);
+    }
+
     /// Stores a script. With `for_good` it counts as loaded, and is never evicted.
     pub(crate) fn keep_script(
         &mut self,
@@ -101,28 +172,22 @@ impl Programs {
         source: &[u8],
         for_good: bool,
     ) -> Arc<Program> {
-        if let Some(known) = self.scripts.get_mut(&digest) {
-            if for_good && let Some(number) = known.cached.take() {
-                self.cached.remove(&number);
-                self.cached_bytes -= known.program.source.len();
-                self.changed.insert(script_name(&digest));
+        let program = match self.scripts.get(&digest) {
+            Some(known) if !for_good || known.cached.is_none() => {
+                return Arc::clone(&known.program);
             }
-            return Arc::clone(&known.program);
-        }
-        let program = Program::new(Bytes::copy_from_slice(source));
+            Some(known) => Arc::clone(&known.program),
+            None => Program::new(Bytes::copy_from_slice(source)),
+        };
+        self.take_script(&digest);
         let cached = (!for_good).then_some(self.next);
         self.insert(digest, Arc::clone(&program), cached);
-        self.changed.insert(script_name(&digest));
-        while self.cached.len() > MOST_CACHED
-            || (self.cached_bytes > MOST_CACHED_BYTES && self.cached.len() > 1)
+        self.note_changed(script_name(&digest), source.len());
+        while (self.cached.len() > MOST_CACHED
+            || (self.cached_bytes > MOST_CACHED_BYTES && self.cached.len() > 1))
+            && let Some((_, oldest)) = self.cached.pop_first()
         {
-            let Some((_, first)) = self.cached.pop_first() else {
-                break;
-            };
-            if let Some(gone) = self.scripts.remove(&first) {
-                self.cached_bytes -= gone.program.source.len();
-            }
-            self.changed.insert(script_name(&first));
+            self.remove_script(&oldest);
             self.evicted += 1;
         }
         program
@@ -134,35 +199,66 @@ impl Programs {
             self.cached.insert(number, digest);
             self.cached_bytes += program.source.len();
         }
+        self.script_bytes += program.source.len();
         self.scripts.insert(digest, Script { program, cached });
     }
 
+    /// Undoes [`Self::insert`].
+    fn take_script(&mut self, digest: &Digest) {
+        let Some(Script { program, cached }) = self.scripts.remove(digest) else {
+            return;
+        };
+        self.script_bytes -= program.source.len();
+        if let Some(number) = cached {
+            self.cached.remove(&number);
+            self.cached_bytes -= program.source.len();
+        }
+    }
+
+    fn remove_script(&mut self, digest: &Digest) {
+        self.take_script(digest);
+        self.note_changed(script_name(digest), 0);
+    }
+
     pub(crate) fn forget_scripts(&mut self) {
-        let names = self.scripts.keys().map(script_name);
-        self.changed.extend(names);
-        self.scripts.clear();
+        for (digest, _) in std::mem::take(&mut self.scripts).iter() {
+            self.note_changed(script_name(digest), 0);
+        }
         self.cached.clear();
-        self.cached_bytes = 0;
+        (self.script_bytes, self.cached_bytes) = (0, 0);
     }
 
     /// Forgets all scripts and libraries.
     pub(crate) fn clear(&mut self) {
         self.forget_scripts();
-        let libraries = std::mem::take(&mut self.libraries).into_keys();
-        self.changed
-            .extend(libraries.map(|name| [&[LIBRARY], &*name].concat()));
+        for (name, _) in std::mem::take(&mut self.libraries).iter() {
+            self.note_changed(library_name(name), 0);
+        }
+        (self.library_bytes, self.functions) = (0, Arc::default());
     }
 
     pub(crate) fn set_library(&mut self, name: &[u8], source: &[u8]) -> Arc<Program> {
+        self.note_changed(library_name(name), source.len());
+        self.insert_library(name.into(), source)
+    }
+
+    fn insert_library(&mut self, name: Arc<[u8]>, source: &[u8]) -> Arc<Program> {
         let program = Program::new(Bytes::copy_from_slice(source));
-        self.libraries.insert(name.into(), Arc::clone(&program));
-        self.changed.insert([&[LIBRARY], name].concat());
+        Arc::make_mut(&mut self.functions).note(&name, true);
+        let replaced = self.libraries.insert(name, Arc::clone(&program));
+        self.library_bytes += source.len();
+        self.library_bytes -= replaced.map_or(0, |it| it.source.len());
         program
     }
 
     pub(crate) fn remove_library(&mut self, name: &[u8]) -> bool {
-        self.changed.insert([&[LIBRARY], name].concat());
-        self.libraries.remove(name).is_some()
+        let Some(removed) = self.libraries.remove(name) else {
+            return false;
+        };
+        Arc::make_mut(&mut self.functions).note(&name.into(), false);
+        self.library_bytes -= removed.source.len();
+        self.note_changed(library_name(name), 0);
+        true
     }
 
     /// The scripts that were only run, the oldest first.
@@ -174,17 +270,27 @@ impl Programs {
 
     pub(crate) fn forget_cached(&mut self) {
         for digest in std::mem::take(&mut self.cached).into_values() {
-            self.scripts.remove(&digest);
-            self.changed.insert(script_name(&digest));
+            self.remove_script(&digest);
         }
-        self.cached_bytes = 0;
+    }
+
+    /// The source of the library or loaded script whose record has this name.
+    pub(crate) fn loaded_source(&self, name: &[u8]) -> Option<&Bytes> {
+        let program = match name.split_first()? {
+            (&LIBRARY, name) => self.library(name)?,
+            (_, digest) => {
+                let script = self.scripts.get(digest)?;
+                script.cached.is_none().then_some(&script.program)?
+            }
+        };
+        Some(&program.source)
     }
 
     /// The libraries, and the scripts that were loaded.
     pub(crate) fn loaded(&self) -> Vec<CatalogProgram> {
         let libraries = self
             .libraries()
-            .map(|(name, program)| ([&[LIBRARY], name].concat(), program));
+            .map(|(name, program)| (library_name(name), program));
         let scripts = self
             .scripts
             .iter()
@@ -221,17 +327,14 @@ impl Programs {
             ((&SCRIPT, digest), Some(source)) => {
                 drop(self.keep_script(digest.try_into().ok()?, source, true))
             }
-            ((&SCRIPT, digest), None) => {
-                self.scripts.remove(digest);
-                self.changed.insert(program.name.to_vec());
-            }
+            ((&SCRIPT, digest), None) => self.remove_script(digest.try_into().ok()?),
             _ => return None,
         }
         Some(())
     }
 
     /// Whether a script was loaded, and not only run.
-    pub(crate) fn is_loaded(&self, digest: &Digest) -> bool {
+    pub fn is_loaded(&self, digest: &Digest) -> bool {
         self.scripts
             .get(digest)
             .is_some_and(|script| script.cached.is_none())
@@ -239,10 +342,14 @@ impl Programs {
 
     /// Takes the records that have changed since the last call. A value of `None` means deleted.
     pub(crate) fn take_changed(&mut self) -> Vec<(Vec<u8>, Option<Bytes>)> {
+        self.unsaved_bytes = 0;
         let changed = std::mem::take(&mut self.changed);
         let records = changed.into_iter().map(|name| {
             let value = self.encode(&name);
-            (name, value)
+            match name.len() > MAX_RECORD_NAME_BYTES {
+                true => long_record(&name, value),
+                false => (name, value),
+            }
         });
         records.collect()
     }
@@ -266,19 +373,41 @@ impl Programs {
     pub(crate) fn load(&mut self, name: &[u8], value: &Bytes) -> Option<()> {
         let (kind, rest) = name.split_first()?;
         if *kind == LIBRARY {
-            self.libraries
-                .insert(rest.into(), Program::new(value.clone()));
+            self.insert_library(rest.into(), value);
             return Some(());
         }
         let mut source = &value[..];
         let number = take_varint(&mut source)?;
-        let program = Program::new(value.slice_ref(source));
+        if *kind == LONG_LIBRARY {
+            let (name, source) = source.split_at_checked(number.try_into().ok()?)?;
+            self.insert_library(name.get(1..)?.into(), source);
+            return Some(());
+        }
+        // A slice would keep the engine's whole block in memory.
+        let program = Program::new(Bytes::copy_from_slice(source));
         self.insert(rest.try_into().ok()?, program, number.checked_sub(1));
         Some(())
     }
 }
 
-fn script_name(digest: &Digest) -> Vec<u8> {
+/// Moves a record's name into its value. Only entries below [`crate::level::BOUNDED_CATALOG`] can load a library with so long a name.
+fn long_record(name: &[u8], source: Option<Bytes>) -> (Vec<u8>, Option<Bytes>) {
+    let value = source.map(|source| {
+        let mut length = Vec::new();
+        put_varint(&mut length, name.len() as u64);
+        [&length, name, &source].concat().into()
+    });
+    let hash = xxh3_128(name).to_be_bytes();
+    ([&[LONG_LIBRARY], &hash[..]].concat(), value)
+}
+
+/// The name of a library's record.
+pub(crate) fn library_name(name: &[u8]) -> Vec<u8> {
+    [&[LIBRARY], name].concat()
+}
+
+/// The name of a script's record.
+pub(crate) fn script_name(digest: &Digest) -> Vec<u8> {
     [&[SCRIPT], &digest[..]].concat()
 }
 

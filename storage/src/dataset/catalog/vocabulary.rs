@@ -22,6 +22,9 @@ const WORD_BYTES: usize = 80;
 const SYNONYM_BYTES: usize = 200;
 const LIST_BYTES: usize = 500;
 
+/// The memory of a change that waits for a checkpoint, besides the name of its record.
+const CHANGE_BYTES: usize = 128;
+
 /// The memory of the changes that the Root keeps. Older ones are forgotten.
 const MOST_RECENT_BYTES: usize = 4 << 20;
 
@@ -68,6 +71,7 @@ pub(crate) struct Vocabulary {
     bytes: BTreeMap<u32, usize>,
     /// The records that differ from the last checkpoint, and whether they exist now.
     changed: BTreeMap<Vec<u8>, bool>,
+    unsaved_bytes: usize,
     /// All changes after the catalog's version `recent_after`, each with its version and its logical database.
     recent: VecDeque<(u64, WordChange)>,
     recent_after: u64,
@@ -76,7 +80,11 @@ pub(crate) struct Vocabulary {
 
 impl Vocabulary {
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes.values().sum()
+        self.bytes.values().sum::<usize>() + self.recent_bytes
+    }
+
+    pub(crate) fn unsaved_bytes(&self) -> usize {
+        self.unsaved_bytes
     }
 
     /// Returns how many words were added or removed. Synonyms are only removed all at once.
@@ -111,7 +119,10 @@ impl Vocabulary {
             }
             .encode_raw(&mut record);
             // A second change undoes the first.
-            if self.changed.remove(&record).is_none() {
+            if self.changed.remove(&record).is_some() {
+                self.unsaved_bytes -= CHANGE_BYTES + record.len();
+            } else {
+                self.unsaved_bytes += CHANGE_BYTES + record.len();
                 self.changed.insert(record, !change.removes);
             }
         }
@@ -171,6 +182,7 @@ impl Vocabulary {
 
     /// The names of the records that have changed since the last call, and whether they exist.
     pub(crate) fn take_changed(&mut self) -> BTreeMap<Vec<u8>, bool> {
+        self.unsaved_bytes = 0;
         std::mem::take(&mut self.changed)
     }
 
@@ -181,7 +193,7 @@ impl Vocabulary {
             .ok()
             .filter(|it| *it < ALL_DB_COUNT)?;
         self.apply(PhysicalDb(db), &change);
-        self.changed.clear();
+        self.take_changed();
         Some(())
     }
 }
@@ -241,7 +253,8 @@ impl Dataset {
         let vocabulary = &self.catalog.vocabulary;
         if version > 0 && version >= vocabulary.recent_after {
             // A copy that has some of them ends the same, because the last change of a word decides.
-            let later = vocabulary.recent.iter().filter(|it| it.0 > version);
+            let first = vocabulary.recent.partition_point(|it| it.0 <= version);
+            let later = vocabulary.recent.range(first..);
             return (later.map(|it| it.1.clone()).collect(), false);
         }
         let of = |db: u8| {

@@ -42,6 +42,8 @@ pub(super) struct Frozen {
     pub(super) index: LogIndex,
     /// RaftApplyState and the system records.
     system: Vec<(Bytes, Option<Bytes>)>,
+    /// The memory of those that belong to the catalog.
+    catalog_bytes: usize,
     /// By physical database.
     sets: Vec<FrozenSet>,
     flushed_at: FlushIndexes,
@@ -60,14 +62,16 @@ impl Frozen {
     pub(super) fn memory_bytes(&self) -> usize {
         let sets = self.sets.iter();
         sets.map(|set| set.size_bytes + set.copies.memory_bytes())
-            .sum()
+            .sum::<usize>()
+            + self.catalog_bytes
     }
 
     /// An estimate of the bytes that the checkpoint writes.
     fn disk_bytes(&self) -> usize {
         let sets = self.sets.iter();
         sets.map(|set| set.size_bytes + set.copies.disk_bytes())
-            .sum()
+            .sum::<usize>()
+            + self.catalog_bytes
     }
 }
 
@@ -250,12 +254,24 @@ impl Dataset {
             .min(part(self.limits().maxdisk_bytes, DISK_CHECKPOINT_PARTS))
     }
 
+    /// The bytes of the records that have changed since the last freeze: the write set, and those of the catalog.
+    pub fn changed_bytes(&self) -> usize {
+        self.databases.write_set_bytes() + self.catalog.unsaved_bytes()
+    }
+
+    /// Whether a key, a program, a user, a word or the definition of an index has changed since the last freeze.
+    pub fn has_changes(&self) -> bool {
+        self.databases.write_set_records() > 0
+            || self.catalog.unsaved_bytes() > 0
+            || self.databases.has_new_definitions()
+    }
+
     /// The approximate bytes of the changes that are in no durable checkpoint yet.
     pub fn unsaved_bytes(&self) -> usize {
         let frozen = self.frozen.as_ref().map_or(0, |frozen| frozen.disk_bytes());
         let sets = self.databases.write_sets();
         let newest = sets.map(|set| set.size_bytes() + set.copies.disk_bytes());
-        newest.sum::<usize>() + frozen
+        newest.sum::<usize>() + self.catalog.unsaved_bytes() + frozen
     }
 
     /// Turns the changes since the last freeze into a checkpoint to be run. Returns `None` if there is nothing new, or while a
@@ -289,12 +305,17 @@ impl Dataset {
                 set.detach_strings(flushed_at);
             }
         }
+        let mut catalog_bytes = self.catalog.unsaved_bytes();
+        if self.databases.has_new_definitions() {
+            catalog_bytes += self.databases.definition_bytes();
+        }
         // This comes after the freeze of the write sets, because it takes the list of dead collections.
         system.extend(system::records(self));
         system.sort_unstable();
         let frozen = Arc::new(Frozen {
             index,
             system,
+            catalog_bytes,
             sets,
             flushed_at: self.databases.flush_indexes(),
         });

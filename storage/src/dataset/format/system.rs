@@ -9,7 +9,9 @@
 //! | `k` | pins of watched keys: their end, then fingerprint and entry of each; from level 7 on, absent without any |
 //! | `s` digest:20 | a script: its number among the evictable scripts (from 1), or 0 if it was loaded; then the source |
 //! | `l` name | a library of functions: its source |
-//! | `u` | the users: version:u64, then their table; absent until the first change |
+//! | `L` hash:16 | a library whose `l` name is too long for a key: the length of that name, the name, the source |
+//! | `u` | version:u64 of the users, then the lines of those without a record of their own; absent until the first change |
+//! | `u` hash:16 | the line of the user whose name has this hash; from level 17 on |
 //! | `i` | IndexDefinitions; absent without any |
 //! | `v` WordChange | nothing; the name has one word of a dictionary or of a group of synonyms |
 //! | `x` db:u8 digest | a key with its labels: see [`crate::dataset::memory::labels`] |
@@ -25,7 +27,8 @@ use prost::Message;
 
 use super::record::PhysicalDb;
 use crate::dataset::Dataset;
-use crate::dataset::catalog::programs::{LIBRARY, SCRIPT};
+use crate::dataset::catalog::programs::{LIBRARY, LONG_LIBRARY, SCRIPT};
+use crate::dataset::catalog::users::USERS;
 use crate::dataset::catalog::vocabulary::WORD;
 use crate::dataset::checkpoint::cleanup;
 use crate::dataset::checkpoint::uploads;
@@ -49,7 +52,6 @@ const PRIMARY: &[u8] = b"r";
 const SETTINGS: &[u8] = b"c";
 const SHARD: &[u8] = b"m";
 const COMMITS: &[u8] = b"t";
-const USERS: &[u8] = b"u";
 const RECENT: &[u8] = b"w";
 
 /// The system records that the next checkpoint writes, as key and value. A value of `None` deletes the record.
@@ -89,9 +91,8 @@ pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
     if settings.version > 0 {
         put(SETTINGS, Some(settings.encode_to_vec().into()));
     }
-    if let Some(users) = dataset.catalog.take_new_users() {
-        put(USERS, Some(users));
-    }
+    let is_split = dataset.level() >= level::BOUNDED_CATALOG;
+    dataset.catalog.users.take_changed(is_split, &mut put);
     if let Some(indexes) = dataset.databases.take_new_definitions() {
         let record = IndexDefinitions { indexes }.encode_to_vec();
         put(INDEXES, (!record.is_empty()).then(|| record.into()));
@@ -134,7 +135,10 @@ pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
         let (key, value) = record?;
         match key.strip_prefix(&*start) {
             Some(STATE) => dataset.databases.load(&value)?,
-            Some(USERS) => dataset.catalog.load_users(&value)?,
+            Some([USERS, name @ ..]) => {
+                let loaded = dataset.catalog.users.load(name, &value);
+                loaded.ok_or_else(|| Error::corrupt("users", "no version"))?;
+            }
             Some(INDEXES) => {
                 let record = IndexDefinitions::decode(value)
                     .map_err(|error| Error::corrupt("search indexes", error.to_string()))?;
@@ -177,7 +181,7 @@ pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
                 dataset.watches.pins = Pins::decode(&value)
                     .ok_or_else(|| Error::corrupt("pins", format!("{} bytes", value.len())))?;
             }
-            Some(program @ [SCRIPT | LIBRARY, ..]) => {
+            Some(program @ [SCRIPT | LIBRARY | LONG_LIBRARY, ..]) => {
                 let loaded = dataset.catalog.programs.load(program, &value);
                 loaded.ok_or_else(|| Error::corrupt("script", format!("{program:02x?}")))?;
             }
@@ -205,5 +209,6 @@ pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
         .catalog
         .vocabulary
         .forget_recent(dataset.shard.catalog());
+    dataset.forget_catalog_items();
     Ok(())
 }

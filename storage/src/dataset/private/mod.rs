@@ -121,7 +121,7 @@ impl PrivateDataset {
         let mut dataset = {
             let coordinator = coordinator.read();
             let mut dataset = coordinator.scratch()?;
-            dataset.catalog.programs = coordinator.programs().clone();
+            dataset.catalog.programs = coordinator.programs().shared();
             dataset.catalog.pause = coordinator.catalog.pause;
             dataset
         };

@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::Txn;
-use crate::dataset::catalog::programs::{Digest, Program};
+use crate::dataset::catalog::journal::Item;
+use crate::dataset::catalog::programs::{Digest, Program, library_name, script_name};
 use crate::dataset::catalog::users::StoredUsers;
 use crate::proto::command::SettingChange;
 use crate::proto::store::{ClusterSetting, Pause};
@@ -52,21 +55,23 @@ impl Txn<'_> {
     /// Stores a script. A script that was only run goes into a cache that evicts the oldest. A loaded one (`for_good`) stays.
     pub fn keep_script(&mut self, digest: Digest, source: &[u8], for_good: bool) -> Arc<Program> {
         if for_good && !self.dataset.catalog.programs.is_loaded(&digest) {
-            self.dataset.count_catalog_change(false);
+            self.count_program_change(script_name(&digest));
         }
         let programs = &mut self.dataset.catalog.programs;
         programs.keep_script(digest, source, for_good)
     }
 
-    /// Replaces the users if they still have `version`. False if another change came first.
-    pub fn replace_users(&mut self, version: u64, table: &[u8]) -> bool {
-        if self.dataset.catalog.users().version != version {
+    /// Applies the `table` of a [`StoredUsers`] if the users still have `version`. False if another change came first.
+    pub fn replace_users(&mut self, version: u64, table: &Bytes) -> bool {
+        if self.dataset.catalog.users().version() != version {
             return false;
         }
-        let (version, table) = (version + 1, table.to_vec().into());
-        let users = StoredUsers { version, table };
-        self.dataset.catalog.set_users(users);
+        let (version, table) = (version + 1, table.clone());
+        let users = &mut self.dataset.catalog.users;
+        let changed = users.apply(&StoredUsers { version, table });
         self.dataset.count_catalog_change(false);
+        self.dataset
+            .note_catalog_items(changed.into_iter().map(Item::User));
         true
     }
 
@@ -74,17 +79,24 @@ impl Txn<'_> {
     pub fn forget_scripts(&mut self) {
         self.dataset.catalog.programs.forget_scripts();
         self.dataset.count_catalog_change(true);
+        self.dataset.forget_catalog_items();
     }
 
     /// Stores a library of functions, replacing any of this name.
     pub fn set_library(&mut self, name: &[u8], source: &[u8]) -> Arc<Program> {
-        self.dataset.count_catalog_change(false);
+        self.count_program_change(library_name(name));
         self.dataset.catalog.programs.set_library(name, source)
     }
 
     /// Forgets a library; true if there was one.
     pub fn remove_library(&mut self, name: &[u8]) -> bool {
-        self.dataset.count_catalog_change(false);
+        self.count_program_change(library_name(name));
         self.dataset.catalog.programs.remove_library(name)
+    }
+
+    fn count_program_change(&mut self, record: Vec<u8>) {
+        self.dataset.count_catalog_change(false);
+        self.dataset
+            .note_catalog_items([Item::Program(record.into())]);
     }
 }

@@ -29,10 +29,8 @@ impl Txn<'_> {
 
     /// Lets an alias stand for the index of this name, or removes it.
     pub fn set_alias(&mut self, alias: &[u8], name: Option<Bytes>) {
-        self.change_indexes(|indexes| match name {
-            Some(name) => drop(indexes.aliases.insert(Bytes::copy_from_slice(alias), name)),
-            None => drop(indexes.aliases.remove(alias)),
-        });
+        self.dataset.databases.set_alias(self.physical, alias, name);
+        self.count_index_change();
     }
 
     /// Changes a dictionary or a group of synonyms in the selected database. Returns how many words were added or removed.
@@ -49,6 +47,10 @@ impl Txn<'_> {
 
     fn change_indexes(&mut self, change: impl FnOnce(&mut Indexes)) {
         self.dataset.databases.change_indexes(self.physical, change);
+        self.count_index_change();
+    }
+
+    fn count_index_change(&mut self) {
         self.dataset.count_catalog_change(false);
         self.dataset.counters.changes += 1;
     }

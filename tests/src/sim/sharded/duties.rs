@@ -175,7 +175,7 @@ impl Store {
         let whole = self.machine(FIRST_REGION)?.dataset().read().whole_catalog();
         self.propose_shard_command(FIRST_REGION, Action::GetState(Empty {}), 0)
             .await?;
-        let lacking = self.machine(region)?.dataset().read().lacking_of(whole);
+        let lacking = self.machine(region)?.dataset().read().lacking_of(&whole);
         self.propose_shard_command(region, Action::Catalog(lacking), 0)
             .await
     }

@@ -1,7 +1,8 @@
 //! How a change of users reaches all nodes before it is acknowledged.
 //!
 //! **A change** is made by the client's node: it edits the newest users, and proposes the result on the condition that their version is
-//! still the same. So only hashes of passwords enter the log. It then announces the result to all other nodes.
+//! still the same. So only hashes of passwords enter the log. It then announces the result to all other nodes. From
+//! [`BOUNDED_CATALOG`] on, both messages have only the changed users. A node that has missed an earlier change asks the leader.
 //!
 //! **A lease** covers the nodes that do not answer. A node trusts its users for half a second after it has asked the leader for them, and
 //! the change waits that long. A node without the lease asks again before it runs a data command. It fetches the users themselves, so a
@@ -24,7 +25,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use storage::dataset::StoredUsers;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
-use storage::level::{SHORT_WAITS, USERS};
+use storage::level::{BOUNDED_CATALOG, SHORT_WAITS, USERS};
 use storage::proto::command::{Request, UsersAction, UsersMessage};
 use storage::proto::store::Pause;
 use tokio::time::{Instant, sleep, timeout};
@@ -217,7 +218,9 @@ async fn fetch_from(
         let asked = question.call(&shared.store, leader);
         let (paused, newer) = target.answer_of(leader, asked).await?;
         paused.inspect(|known| pause::learn(&shared.store, known));
-        newer.inspect(|users| learn(shared, users));
+        if newer.is_some_and(|users| !learn(shared, &users)) {
+            return Err(AGAIN);
+        }
     }
     let lease = &shared.users_lease;
     lease
@@ -227,12 +230,15 @@ async fn fetch_from(
     Ok(())
 }
 
-fn learn(shared: &Shared, stored: &StoredUsers) {
-    let directory = &shared.store.users;
-    if stored.version > directory.version() {
-        let users = Users::decode(stored).unwrap_or_else(unreadable);
-        directory.learn(Arc::new(users));
-    }
+/// Returns false if this node lacks the version to which the changes apply.
+fn learn(shared: &Shared, stored: &StoredUsers) -> bool {
+    let is_known = shared.store.users.learn_stored(stored);
+    is_known.unwrap_or_else(unreadable)
+}
+
+/// Whether all members understand tables that have only changes, and enforce the limits.
+fn is_bounded(shared: &Shared) -> bool {
+    shared.regions.root().level() >= BOUNDED_CATALOG
 }
 
 fn request(action: UsersAction, StoredUsers { version, table }: StoredUsers) -> Request {
@@ -255,13 +261,18 @@ pub async fn answer(
 ) -> raftstore::Result<(Option<Pause>, Option<StoredUsers>)> {
     let (version, table) = (message.version, message.table.clone());
     let newer = if message.action() == UsersAction::Announce {
-        learn(shared, &StoredUsers { version, table });
+        if !learn(shared, &StoredUsers { version, table }) {
+            try_confirm(shared).await;
+            if shared.store.users.version() < version {
+                // The announcer then waits until this node's lease has ended.
+                return Err(raftstore::Error::Busy);
+            }
+        }
         until_connections_follow(shared).await;
         None
     } else {
         catch_up_by(shared, region.max(FIRST_REGION)).await?;
-        let users = shared.store.users.newest();
-        (users.version() > version).then(|| users.encode())
+        shared.store.users.newer_than(version)
     };
     Ok((Some(shared.store.pause.known()), newer))
 }
@@ -271,9 +282,32 @@ pub async fn change<T>(
     shared: &Shared,
     edit: impl Fn(&mut Users) -> CommandResult<T>,
 ) -> CommandResult<T> {
+    let checked = |users: &mut Users| {
+        let before = users.clone();
+        let result = edit(users)?;
+        if is_bounded(shared) {
+            users.check_limits(&before)?;
+        }
+        Ok(result)
+    };
+    change_without_limits(shared, checked).await
+}
+
+/// [`change`] for the start options, with which a locked-out operator regains access.
+async fn change_without_limits<T>(
+    shared: &Shared,
+    edit: impl Fn(&mut Users) -> CommandResult<T>,
+) -> CommandResult<T> {
     shared.regions.require(USERS, "users").await?;
     let result = commit(shared, edit).await?;
-    let users = shared.store.users.newest().encode();
+    let (directory, newest) = (&shared.store.users, shared.store.users.newest());
+    let users = match is_bounded(shared) {
+        // Without a change, it announces only the version.
+        true => directory
+            .last_change()
+            .unwrap_or_else(|| newest.encode_since(&newest)),
+        false => newest.encode(),
+    };
     let change = SYNC_USERS.with(request(UsersAction::Announce, users));
     change.until_all_have(&shared.store, lease(shared)).await;
     until_connections_follow(shared).await;
@@ -321,15 +355,18 @@ async fn commit<T>(
         if users == *before && !is_unreplicated(&users) {
             return Ok(result);
         }
-        let stored = users.encode();
+        let (stored, least) = match is_bounded(shared) {
+            true => (users.encode_since(&before), BOUNDED_CATALOG),
+            false => (users.encode(), USERS),
+        };
         // Every replica would stop at an entry that does not decode.
-        if !Users::decode(&stored).is_ok_and(|decoded| decoded == users) {
+        if before.after(&stored).ok().flatten().as_ref() != Some(&users) {
             return Err(CommandError::reply("ERR these rules cannot be stored"));
         }
-        let selectors = users.iter().flat_map(|user| user.selectors());
+        let selectors = users.named_in(&stored).flat_map(|user| user.selectors());
         let level = selectors
             .map(|selector| selector.needs_level())
-            .fold(USERS, Ord::max);
+            .fold(least, Ord::max);
         let request = Request {
             needs_level: level.0,
             takes_long: true,

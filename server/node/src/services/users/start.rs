@@ -9,7 +9,7 @@ use base::acl::{AclReplace, PasswordHash, StartupOrder, Users};
 use base::config::Settings;
 use tokio::time::sleep;
 
-use super::{change, is_unreplicated};
+use super::{change_without_limits, is_unreplicated};
 use crate::services::Shared;
 
 /// The time between two attempts to change the users.
@@ -71,7 +71,7 @@ async fn replicate(shared: &Shared, orders: &[StartupOrder<'_>], settings: &Sett
     let edit = |users: &mut Users| Ok(apply_orders(shared, users, orders, settings));
     let mut last_error = String::new();
     let outcome = loop {
-        let error = match change(shared, edit).await {
+        let error = match change_without_limits(shared, edit).await {
             Ok(outcome) => break outcome,
             Err(error) => error.to_string(),
         };

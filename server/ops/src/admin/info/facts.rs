@@ -137,7 +137,7 @@ impl InfoFacts {
 
     /// `used_memory`: the data set and the buffers of clients.
     pub fn used_bytes(&self) -> u64 {
-        self.data.memory_bytes + self.clients.memory_bytes
+        self.data.memory_bytes + self.scripts.compiled_bytes + self.clients.memory_bytes
     }
 }
 

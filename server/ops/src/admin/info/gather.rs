@@ -56,7 +56,10 @@ pub fn facts(shared: &Shared) -> InfoFacts {
         run_id: shared.store.run_id.clone(),
         unix_time_us: unix_time.as_micros() as u64,
         uptime_seconds: shared.store.started.elapsed().as_secs(),
-        peak_bytes: peak_bytes(shared, data.memory_bytes + clients.memory_bytes),
+        peak_bytes: peak_bytes(
+            shared,
+            data.memory_bytes + scripts.compiled_bytes + clients.memory_bytes,
+        ),
         clients,
         index_status: shared.regions.index_status(),
         cluster_id: shared.store.cluster_id,

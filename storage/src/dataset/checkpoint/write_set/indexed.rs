@@ -21,6 +21,11 @@ const KEY_BYTES: usize = 60;
 /// A key counts once more for each this many indexes that cover it. So its copies are bounded, however many indexes there are.
 const COPIES: usize = 4;
 
+/// The memory of a definition, of each of its arguments, and of an alias, besides their bytes.
+const DEFINITION_BYTES: usize = 400;
+const ARGUMENT_BYTES: usize = 48;
+const ALIAS_BYTES: usize = 160;
+
 /// A search index. A flush and a snapshot replace it by a new one, which has no contents.
 pub struct SearchIndex {
     /// Its name.
@@ -29,6 +34,7 @@ pub struct SearchIndex {
     pub arguments: Vec<Bytes>,
     /// Its keys begin with one of these.
     pub prefixes: Vec<Bytes>,
+    definition_bytes: usize,
     derived: AnyOnce,
     lasting: Arc<Lasting>,
 }
@@ -62,10 +68,16 @@ impl AnyOnce {
     }
 }
 
+fn definition_bytes(name: &[u8], arguments: &[Bytes], prefixes: &[Bytes]) -> usize {
+    let words = arguments.iter().chain(prefixes);
+    DEFINITION_BYTES + name.len() + words.map(|it| ARGUMENT_BYTES + it.len()).sum::<usize>()
+}
+
 impl SearchIndex {
     /// An index without contents, which does not follow changes yet.
     pub fn new(name: Bytes, arguments: Vec<Bytes>, prefixes: Vec<Bytes>) -> Arc<Self> {
         Arc::new(Self {
+            definition_bytes: definition_bytes(&name, &arguments, &prefixes),
             name,
             arguments,
             prefixes,
@@ -77,12 +89,18 @@ impl SearchIndex {
     /// The index with more arguments. It has the same contents and dirty keys.
     pub fn altered(&self, arguments: Vec<Bytes>) -> Arc<Self> {
         Arc::new(Self {
+            definition_bytes: definition_bytes(&self.name, &arguments, &self.prefixes),
             name: self.name.clone(),
             arguments,
             prefixes: self.prefixes.clone(),
             derived: AnyOnce::default(),
             lasting: Arc::clone(&self.lasting),
         })
+    }
+
+    /// The memory of its definition. It is the same on all replicas.
+    pub fn definition_bytes(&self) -> usize {
+        self.definition_bytes
     }
 
     /// Whether both are one index, which may have been altered.
@@ -223,6 +241,18 @@ impl Indexes {
     /// All aliases, each with the name of its index.
     pub fn aliases(&self) -> &BTreeMap<Bytes, Bytes> {
         &self.aliases
+    }
+
+    /// The memory of an alias.
+    pub fn alias_bytes(alias: &[u8]) -> usize {
+        ALIAS_BYTES + alias.len()
+    }
+
+    /// The memory of the definitions and aliases.
+    pub(crate) fn definition_bytes(&self) -> usize {
+        let aliases = self.aliases.keys().map(|it| Self::alias_bytes(it));
+        let definitions = self.all.iter().map(|it| it.definition_bytes);
+        aliases.chain(definitions).sum()
     }
 
     pub(crate) fn position(&self, name: &[u8]) -> Result<usize, usize> {

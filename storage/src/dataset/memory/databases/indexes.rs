@@ -3,6 +3,7 @@
 //! A definition belongs to its physical database, so SWAPDB takes it along, and a flush drops it. In a sharded cluster it is part of the
 //! catalog instead: the Root's flush drops it, and that of another Region only empties the index.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -60,6 +61,42 @@ impl Databases {
         }
     }
 
+    /// The memory of all definitions and aliases.
+    pub(crate) fn definition_bytes(&self) -> usize {
+        match self.most_fields > 0 {
+            true => self.definition_bytes.iter().sum(),
+            false => 0,
+        }
+    }
+
+    /// The memory of the definitions and aliases of one database. It is the same on all replicas.
+    pub fn definition_bytes_of(&self, db: DbIndex) -> usize {
+        let bytes = self.definition_bytes.get(usize::from(self.physical(db).0));
+        bytes.copied().unwrap_or(0)
+    }
+
+    /// Whether a definition or an alias has changed since the last freeze.
+    pub(crate) fn has_new_definitions(&self) -> bool {
+        self.has_new_indexes
+    }
+
+    /// Points an alias at the index of this name, or removes it.
+    pub(crate) fn set_alias(&mut self, db: PhysicalDb, alias: &[u8], name: Option<Bytes>) {
+        let (aliases, exists) = (
+            &mut self.of_mut(db).write_set.indexes.aliases,
+            name.is_some(),
+        );
+        let old = match name {
+            Some(name) => aliases.insert(Bytes::copy_from_slice(alias), name),
+            None => aliases.remove(alias),
+        };
+        if let Some(bytes) = self.definition_bytes.get_mut(usize::from(db.0)) {
+            *bytes += usize::from(exists) * Indexes::alias_bytes(alias);
+            *bytes -= usize::from(old.is_some()) * Indexes::alias_bytes(alias);
+        }
+        self.has_new_indexes = true;
+    }
+
     /// Changes the indexes of a database, and frees the old ones on another thread.
     pub(crate) fn change_indexes(&mut self, db: PhysicalDb, change: impl FnOnce(&mut Indexes)) {
         let indexes = &mut self.of_mut(db).write_set.indexes;
@@ -67,6 +104,10 @@ impl Databases {
         change(indexes);
         if before.all.is_empty() && indexes.all.is_empty() {
             return;
+        }
+        let after = indexes.definition_bytes();
+        if let Some(bytes) = self.definition_bytes.get_mut(usize::from(db.0)) {
+            *bytes = after;
         }
         self.garbage.push(Garbage::of_indexes(before));
         // A field takes two arguments or more.
@@ -78,17 +119,16 @@ impl Databases {
     /// The definitions of a database, which have the number `number`.
     fn definitions_in(&self, db: PhysicalDb, number: u8) -> impl Iterator<Item = IndexDefinition> {
         let indexes = &self.of(db).write_set.indexes;
+        let mut aliases = BTreeMap::<&Bytes, Vec<Bytes>>::new();
+        for (alias, index) in &indexes.aliases {
+            aliases.entry(index).or_default().push(alias.clone());
+        }
         indexes.all.iter().map(move |index| IndexDefinition {
             db: number.into(),
             name: index.name.clone(),
             arguments: index.arguments.clone(),
             prefixes: index.prefixes.clone(),
-            aliases: indexes
-                .aliases
-                .iter()
-                .filter(|(_, of)| **of == index.name)
-                .map(|(alias, _)| alias.clone())
-                .collect(),
+            aliases: aliases.remove(&index.name).unwrap_or_default(),
         })
     }
 
@@ -104,6 +144,7 @@ impl Databases {
         (0..ALL_DB_COUNT)
             .for_each(|number| self.set_definitions(PhysicalDb(number), number, definitions));
         self.garbage.clear();
+        self.has_new_indexes = false;
     }
 
     /// The definitions that clients see, by logical database.

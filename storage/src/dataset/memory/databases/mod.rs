@@ -23,6 +23,8 @@ pub struct Databases {
     all: [Database; ALL_DB_COUNT as usize],
     garbage: Vec<Garbage>,
     most_fields: usize,
+    /// The memory of the definitions and aliases of each physical database.
+    definition_bytes: [usize; ALL_DB_COUNT as usize],
     /// The definitions of indexes have changed since the last freeze.
     has_new_indexes: bool,
 }
@@ -34,6 +36,7 @@ impl Databases {
             all: Default::default(),
             garbage: Vec::new(),
             most_fields: 0,
+            definition_bytes: Default::default(),
             has_new_indexes: false,
         }
     }
