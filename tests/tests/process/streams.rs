@@ -159,3 +159,28 @@ fn a_group_may_be_named_like_an_option() {
         assert_eq!(waiting.join().expect("no panic"), format!("s {id} f v"));
     }
 }
+
+#[test]
+fn a_wait_for_the_last_entry_returns_only_the_last_of_several() {
+    let cluster = start();
+    let client = &mut cluster.nodes[0].client();
+    // The level must be in force on every node.
+    cluster.wait_until_all_have_everything();
+    let waiting = [
+        wait(&cluster, 0, "XREAD BLOCK 0 STREAMS s +"),
+        wait(&cluster, 1, "XREAD COUNT 1 BLOCK 0 STREAMS s +"),
+        wait(&cluster, 2, "XREAD BLOCK 0 STREAMS other s $ +"),
+    ];
+    for command in [
+        "MULTI",
+        "XADD s 1 f v",
+        "XADD s 2 f v",
+        "XADD s 3 f v",
+        "EXEC",
+    ] {
+        say(client, command);
+    }
+    for waiting in waiting {
+        assert_eq!(waiting.join().expect("no panic"), "s 3-0 f v");
+    }
+}

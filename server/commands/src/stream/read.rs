@@ -183,7 +183,11 @@ fn has_entries(ctx: &ReadContext<'_>, _: Keys, args: &[&[u8]]) -> storage::Resul
         let Some(stream) = object.as_ref().and_then(Object::stream) else {
             continue;
         };
-        let after = parse::id(id, 0).unwrap_or(StreamId::MAX);
+        let after = match id {
+            // A waiting request has `+` only from `EXACT_STREAMS` on.
+            b"+" => StreamId::MIN,
+            id => parse::id(id, 0).unwrap_or(StreamId::MAX),
+        };
         if stream.last_entry_id().is_some_and(|last| last > after) {
             return Ok(Ready::Something);
         }

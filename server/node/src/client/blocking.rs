@@ -22,6 +22,7 @@ use machine::Call;
 use machine::waits::is_nothing;
 use resp::Writer;
 use socket2::SockRef;
+use storage::level::EXACT_STREAMS;
 use storage::proto::command::RaftCmdResponse;
 use storage::proto::insight::WriteTimes;
 use tokio::io::AsyncWriteExt;
@@ -282,7 +283,7 @@ impl WaitingConnection<'_> {
             if !is_nothing(&response.replies) {
                 return Ok(Some(response));
             }
-            // A stream without a last entry is waited for as with `$`.
+            // An older leader cannot wait for `+`, so the stream is waited for as with `$`.
             of_last.iter().for_each(|(at, id)| args[*at] = id);
             batch = batch_of(&args);
         }
@@ -306,18 +307,22 @@ impl WaitingConnection<'_> {
         Ok(Some(response))
     }
 
-    /// The newest ids of the streams that XREAD reads from `$` or `+`, with their places among the arguments.
+    /// The newest ids of the streams that XREAD reads from `$`, with their places among the arguments. Below [`EXACT_STREAMS`] also of
+    /// those that it reads from `+`.
     async fn last_ids(
         &self,
         first: &Passed<'_, '_>,
         args: &[&[u8]],
     ) -> Result<Vec<(usize, Vec<u8>)>, Failure> {
         let keys: Vec<usize> = first.command.spec.keys.positions(args).collect();
+        let is_older = self.shared.regions.root().level() < EXACT_STREAMS;
         let mut ids = Vec::new();
         for at in keys.iter().copied() {
             let id_at = at + keys.len();
-            if !matches!(args.get(id_at).copied(), Some(b"$" | b"+")) {
-                continue;
+            match args.get(id_at).copied() {
+                Some(b"$") => {}
+                Some(b"+") if is_older => {}
+                _ => continue,
             }
             let asked: [&[u8]; 3] = [b"XINFO", b"STREAM", args[at]];
             let Some(call) = Call::find(&asked) else {
