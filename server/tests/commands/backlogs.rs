@@ -7,7 +7,7 @@ use std::ops::Range;
 use prost::Message;
 use storage::engine::Reader;
 use storage::ids::{DbIndex, FIRST_REGION};
-use storage::level::{BACKLOGS, Level};
+use storage::level::{BACKLOGS, Level, NEWEST};
 use storage::proto::command::RaftCmdRequest;
 use storage::types::Limits;
 use storage::{keys, random};
@@ -41,6 +41,10 @@ const STREAMS: &str = "40* XADD s > f &|9* XADD s > f ?|XGROUP CREATE s g/h 0 MK
 /// Most entries stay pending, so a trim passes many nodes that it does not change.
 const UNACKNOWLEDGED: &str = "40* XADD s > f &|XGROUP CREATE s g 0 MKSTREAM|XREADGROUP GROUP g @ _/_/_/_/NOACK STREAMS s >>|XACK s g % +|\
     XTRIM s MAXLEN/MINID 0/#/% ACKED|XADD s ACKED MAXLEN ~ 0/# LIMIT 0/20 > f &|XINFO STREAM s|!XGROUP DELCONSUMER s g @";
+/// Pending entries are deleted, so trims find their ids between the nodes and before them.
+const STALE: &str = "20* XADD s > f ?|XGROUP CREATE s g/h 0 MKSTREAM|XREADGROUP GROUP g/h @ STREAMS s >>|XDEL s % +|XACK s g % +|\
+    XTRIM s MAXLEN/MINID =/~ #/% DELREF|XADD s DELREF MAXLEN ~ ?/# LIMIT 0/20 > f ?|XADD s DELREF MAXLEN/MINID ?/#/% > f ?|\
+    XINFO GROUPS s|!XTRIM s MAXLEN ?/#|!XSETID s > ENTRIESADDED #";
 const SETS: &str = "40* ZADD z ?/#/0/-0/inf ^|SADD e ^ +|SADD few ^ ^|ZADD some ? ^ ? ^|ZREM z ^ ^ ^|ZINCRBY z ? ^|ZRANK/ZREVRANK z ^|\
     ZCOUNT z -inf/#/0 inf/#|ZRANGE z #/-# #/-# WITHSCORES|ZPOPMIN/ZPOPMAX z ?|ZRANGEBYSCORE z ? # LIMIT ? ?|ZREMRANGEBYRANK z 60 62|\
     SINTER/SDIFF few/none e _/other|SINTERCARD 2 e few|SINTERSTORE/SDIFFSTORE other few e|ZINTER/ZDIFF 3 some/few z e WITHSCORES|\
@@ -265,8 +269,8 @@ fn compare(all: &str, key: &str) {
         let (mut trial, mut on_parts) = (Trial::new(seed), 0);
         trial.raise_level();
         for nth in 0..ENTRIES {
-            if nth == ENTRIES / 5 {
-                trial.level = BACKLOGS;
+            if nth == ENTRIES / 5 || nth == 2 * ENTRIES / 5 {
+                trial.level = if nth == ENTRIES / 5 { BACKLOGS } else { NEWEST };
                 trial.raise_level();
             }
             trial.now_ms += [0, 0, 1, 30][trial.below(4)];
@@ -304,6 +308,11 @@ fn parts_of_streams_behave_like_the_whole() {
 #[test]
 fn trims_of_parts_keep_what_is_not_acknowledged() {
     compare(UNACKNOWLEDGED, "s");
+}
+
+#[test]
+fn trims_of_parts_remove_stale_references() {
+    compare(STALE, "s");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use commands::table::data_commands;
 use commands::waiting::Want;
 use node::region::batch::needs_level;
-use storage::level::{Level, REDIS_8, SAFEGUARDS};
+use storage::level::{EXACT_STREAMS, Level, REDIS_8, SAFEGUARDS};
 
 use super::script_work::Replica;
 
@@ -107,6 +107,69 @@ fn changed_replies_wait_for_the_level() {
         let replies =
             [SAFEGUARDS, REDIS_8].map(|level| replica(level).apply(&["EVAL", &script, "0"]));
         assert_eq!(replies, [old, new], "{expression}");
+    }
+}
+
+/// The old replies are those of 0.12.0.
+#[test]
+fn exact_lags_and_references_wait_for_their_level() {
+    let call = |command: &str| format!("redis.call('{}')", command.replace(' ', "', '"));
+    let [pending, read, lag] =
+        [4, 8, 10].map(|at| format!("{}[1][{}]", call("XINFO GROUPS s"), at + 2));
+    let deliver = "XREADGROUP GROUP g c STREAMS s >";
+    let lowered = [deliver, "XTRIM s MAXLEN 1", "XSETID s 3 ENTRIESADDED 1"];
+    let overcounted = ["XGROUP SETID s g 1 ENTRIESREAD 3", deliver];
+    for (commands, result, expected) in [
+        (&lowered[..], &read, ["3", "1"]),
+        (&lowered, &lag, ["-2", "0"]),
+        (&overcounted, &lag, ["-2", "0"]),
+        (
+            &["XDEL s 1", "XTRIM s MAXLEN 1 DELREF"],
+            &pending,
+            ["1", "0"],
+        ),
+        (
+            &["XDEL s 1", "XTRIM s MINID 2 DELREF"],
+            &pending,
+            ["1", "0"],
+        ),
+    ] {
+        let calls: Vec<_> = commands.iter().copied().map(call).collect();
+        let script = format!("{} return {result}", calls.join(" "));
+        let replies = [Level(EXACT_STREAMS.0 - 1), EXACT_STREAMS]
+            .map(|level| replica(level).apply(&["EVAL", &script, "0"]));
+        assert_eq!(replies, expected, "{script}");
+    }
+}
+
+#[test]
+fn a_count_that_was_stored_too_high_gives_no_negative_lag() {
+    let mut replica = replica(Level(EXACT_STREAMS.0 - 1));
+    for command in [
+        "XGROUP SETID s g 1 ENTRIESREAD 3",
+        "XREADGROUP GROUP g c STREAMS s >",
+    ] {
+        assert_eq!(in_script(&replica, command), "fine");
+    }
+    replica.level = EXACT_STREAMS;
+    let lag = "return redis.call('XINFO', 'GROUPS', 's')[1][12]";
+    assert_eq!(replica.apply(&["EVAL", lag, "0"]), "0");
+}
+
+#[test]
+fn a_trim_removes_a_limited_number_of_stale_references() {
+    let fill = "for id = 4, 10010 do redis.call('XADD', 's', id, 'f', 'v') end
+        redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 's', '>') return redis.call('XTRIM', 's', 'MAXLEN', 3)";
+    let trim = "redis.call('XTRIM', 's', 'MINID', 10009, 'DELREF') return redis.call('XPENDING', 's', 'g')[1]";
+    for is_cold in [false, true] {
+        let replica = replica(EXACT_STREAMS);
+        assert_eq!(replica.apply(&["EVAL", fill, "0"]), "10007");
+        for pending in ["9", "2"] {
+            if is_cold {
+                replica.drop_all_from_memory();
+            }
+            assert_eq!(replica.apply(&["EVAL", trim, "0"]), pending);
+        }
     }
 }
 

@@ -1,8 +1,9 @@
 //! Adding and trimming entries: XADD XTRIM XSETID.
 
 use resp::Writer;
-use storage::level::REDIS_8;
-use storage::types::stream::{IdRequest, Keep, Stream, StreamId, Trimmed};
+use storage::dataset::Txn;
+use storage::level::{EXACT_STREAMS, Level, REDIS_8};
+use storage::types::stream::{IdRequest, Keep, References, Stream, StreamId, Trimmed};
 use storage::types::{Edit, Limits};
 
 use super::super::args::Args;
@@ -46,10 +47,10 @@ pub(super) fn xadd(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let key = args.bytes()?;
+    let (key, level) = (args.bytes()?, ctx.txn.level());
     let syntax = Syntax {
         is_replayed: is_replayed(ctx),
-        ..Syntax::at(ctx.txn.level(), true)
+        ..Syntax::at(level, true)
     };
     let options = parse::options(args, syntax, ctx.txn.limits())?;
     let (fields, rest) = args.rest().as_chunks::<2>();
@@ -101,7 +102,7 @@ pub(super) fn xadd(
         if let Some((producer, name)) = &message {
             stream.remember(producer, name, id, edit);
         }
-        Some((id, trim(&options, stream, edit)))
+        Some((id, trim(&options, level, stream, edit)))
     })?;
     let (id, trimmed) = added.ok_or(CommandError::reply(
         "ERR The ID specified in XADD is equal or smaller than the target stream top item",
@@ -112,10 +113,24 @@ pub(super) fn xadd(
     Ok(())
 }
 
-fn trim(options: &AddOptions<'_>, stream: &mut Stream, edit: &mut Edit<'_>) -> Trimmed {
+/// Whether a trim also removes the pending ids of entries that were deleted earlier.
+fn drops_stale_references(options: &AddOptions<'_>, level: Level) -> bool {
+    options.references == Some(References::Delete) && level >= EXACT_STREAMS
+}
+
+fn trim(
+    options: &AddOptions<'_>,
+    level: Level,
+    stream: &mut Stream,
+    edit: &mut Edit<'_>,
+) -> Trimmed {
     match (options.keep, options.references) {
         (Some(keep), Some(references)) if options.looks_at_groups() => {
-            stream.trim_referenced(keep, references, options.limit, edit)
+            let mut trimmed = stream.trim_referenced(keep, references, options.limit, edit);
+            if drops_stale_references(options, level) {
+                stream.drop_stale_references(keep, &mut trimmed, edit);
+            }
+            trimmed
         }
         (Some(keep), _) => Trimmed {
             len: stream.trim(keep, options.approximate, options.limit, edit),
@@ -143,13 +158,13 @@ pub(super) fn xtrim(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let key = args.bytes()?;
-    let options = parse::options(args, Syntax::at(ctx.txn.level(), false), ctx.txn.limits())?;
+    let (key, level) = (args.bytes()?, ctx.txn.level());
+    let options = parse::options(args, Syntax::at(level, false), ctx.txn.limits())?;
     let mut trimmed = Trimmed::default();
     if look(ctx, key, |_| ())?.is_some() {
         trimmed = ctx
             .txn
-            .edit_stream(key, |stream, edit| trim(&options, stream, edit))?;
+            .edit_stream(key, |stream, edit| trim(&options, level, stream, edit))?;
     }
     out.integer(trimmed.len as i64);
     notify_trimmed(ctx, key, trimmed);
@@ -164,7 +179,8 @@ fn nothing_to_trim(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Opt
     let Ok(key) = args.bytes() else {
         return Ok(None);
     };
-    let syntax = Syntax::at(ctx.view.dataset().level(), false);
+    let level = ctx.view.dataset().level();
+    let syntax = Syntax::at(level, false);
     // The limits affect only how many entries an approximate trim checks.
     let Ok(options) = parse::options(&mut args, syntax, &Limits::default()) else {
         return Ok(None);
@@ -174,6 +190,7 @@ fn nothing_to_trim(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Opt
     };
     let nothing = object.stream().is_some_and(|stream| match options.keep {
         Some(Keep::Last(len)) => stream.len() <= len,
+        Some(Keep::From(_)) if drops_stale_references(&options, level) => false,
         Some(Keep::From(id)) => stream.is_empty() || stream.first_id() >= id,
         None => false,
     });
@@ -233,9 +250,19 @@ pub(super) fn xsetid(
         ));
     }
     let deleted = deleted.filter(|&id| id != StreamId::MIN);
-    ctx.txn
-        .edit_groups(key, |stream, edit| stream.set_id(id, added, deleted, edit))?;
+    let clamps = added.is_some() && clamps_groups(ctx.txn);
+    ctx.txn.edit_groups(key, |stream, edit| {
+        stream.set_id(id, added, deleted, edit);
+        if clamps {
+            stream.clamp_entries_read(edit);
+        }
+    })?;
     ctx.txn.notify("xsetid", key);
     out.ok();
     Ok(())
+}
+
+/// Whether XSETID with ENTRIESADDED lowers the groups' counts. Without `serves_backlogs`, its part of a cold stream has no groups.
+pub(super) fn clamps_groups(txn: &Txn<'_>) -> bool {
+    txn.level() >= EXACT_STREAMS && txn.limits().serves_backlogs
 }

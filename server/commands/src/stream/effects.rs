@@ -100,7 +100,7 @@ pub(super) fn added(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects)
 pub(super) fn trimmed(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     let (db, key, trimmed) = (txn.db(), write.args[1], std::mem::take(txn.trimmed()));
     if trimmed.len == 0 {
-        return Ok(());
+        return unreferenced(key, &trimmed.were_pending, txn, effects);
     }
     let len = with_stream(txn, key, |stream| stream.len())?;
     let in_order = (len + trimmed.out_of_order.len()).to_string();

@@ -136,26 +136,25 @@ fn ends<M>(options: &AddOptions<'_>) -> Selection<M> {
     }
 }
 
-/// XSETID, which compares with the last entry.
+/// XSETID, which compares with the last entry. ENTRIESADDED may change the groups.
 pub(super) fn last_entry<'a>(args: &[&'a [u8]], limits: &Limits) -> Option<KeyNeeds<'a>> {
-    let option = args
-        .get(3..)?
-        .as_chunks()
-        .0
-        .iter()
-        .rfind(|[word, _]| word.eq_ignore_ascii_case(b"MAXDELETEDID"));
-    match option
+    let (options, _) = args.get(3..)?.as_chunks::<2>();
+    let option = |name: &[u8]| {
+        let mut options = options.iter();
+        options.rfind(|[word, _]| word.eq_ignore_ascii_case(name))
+    };
+    let deletions = option(b"MAXDELETEDID")
         .and_then(|[_, id]| parse::id(id, 0).ok())
-        .filter(|&id| id != StreamId::MIN && limits.serves_backlogs)
-    {
-        Some(id) => several(args, |_| {
-            Ok(vec![
-                StreamNeed::Entries(Selection::Add(End::Tail)),
-                StreamNeed::DeletionsAfter(id),
-            ])
-        }),
-        None => at_key(args, |_| Some(Selection::Add(End::Tail))),
+        .filter(|&id| id != StreamId::MIN)
+        .map(StreamNeed::DeletionsAfter);
+    let groups = option(b"ENTRIESADDED").map(|_| StreamNeed::Groups(GroupNeed::Counts));
+    if !limits.serves_backlogs || (deletions.is_none() && groups.is_none()) {
+        return at_key(args, |_| Some(Selection::Add(End::Tail)));
     }
+    let tail = Some(StreamNeed::Entries(Selection::Add(End::Tail)));
+    several(args, |_| {
+        Ok([tail, deletions, groups].into_iter().flatten().collect())
+    })
 }
 
 /// XREAD. `None` if its arguments are invalid.

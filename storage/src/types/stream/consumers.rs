@@ -87,6 +87,18 @@ impl Stream {
         }
     }
 
+    /// Lowers each group's count of entries read that exceeds the count of entries added.
+    pub fn clamp_entries_read(&mut self, edit: &mut Edit<'_>) {
+        let added = Some(self.0.entries_added);
+        let groups = self.0.groups.iter();
+        let too_high = groups.filter(|(_, group)| group.entries_read > added);
+        for name in Vec::from_iter(too_high.map(|(name, _)| Arc::clone(name))) {
+            if let Some(group) = self.0.change_group(&name, edit) {
+                group.entries_read = added;
+            }
+        }
+    }
+
     /// Notes that a consumer was seen at `seen_ms`, and perhaps got something then. True if the consumer is new.
     pub fn see_consumer(
         &mut self,

@@ -1,11 +1,14 @@
 //! How many entries a group has read, and how many it has not.
 //!
 //! Redis 7.2 counts wrongly after some deletions and trims. Below [`REDIS_8`] its counts apply, because older members have them.
+//!
+//! Clients can set both counts, so a group may seem to have read more entries than were added. From [`EXACT_STREAMS`] on, such a count is
+//! treated as unknown.
 
 use super::StreamRef;
 use super::group::Group;
 use super::id::StreamId;
-use crate::level::{Level, REDIS_8};
+use crate::level::{EXACT_STREAMS, Level, REDIS_8};
 
 impl StreamRef<'_> {
     /// True if an entry from `id` on may have been deleted by its id. Counting then cannot determine how many follow.
@@ -15,6 +18,11 @@ impl StreamRef<'_> {
             && deleted != StreamId::MIN
             && id <= deleted
             && (level >= REDIS_8 || self.first_id() <= deleted)
+    }
+
+    /// Whether a group can have read this many entries.
+    fn is_possible_count(self, read: u64, level: Level) -> bool {
+        level < EXACT_STREAMS || read <= self.entries_added()
     }
 
     /// How many entries were added up to `id`, if that can be determined.
@@ -53,8 +61,8 @@ impl StreamRef<'_> {
                 true => last >= first && !self.has_gaps_after(last, level),
                 false => !self.has_gaps_after(id, level),
             };
-            read = match read {
-                Some(read) if counts => Some(read.wrapping_add(1)),
+            read = match read.map(|read| read.wrapping_add(1)) {
+                Some(read) if counts && self.is_possible_count(read, level) => Some(read),
                 _ => self.entries_up_to(id, level),
             };
             last = id;
@@ -71,11 +79,11 @@ impl StreamRef<'_> {
         if level >= REDIS_8 && (self.is_empty() || all_follow()) {
             return Some(self.len() as u64);
         }
-        let read = match group.entries_read {
+        let read = group.entries_read;
+        let read = match read.filter(|&read| self.is_possible_count(read, level)) {
             Some(read) if !self.has_gaps_after(group.last_id, level) => Some(read),
             _ => self.entries_up_to(group.last_id, level),
         };
-        // A client may have set any number of entries read.
         Some(self.entries_added().wrapping_sub(read?))
     }
 }

@@ -1,5 +1,8 @@
 //! Removes entries with regard to the groups that refer to them.
 
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
 use super::id::StreamId;
 use super::{Keep, Stream, StreamRef};
 use crate::types::edit::Edit;
@@ -21,13 +24,16 @@ pub enum References {
 pub struct Trimmed {
     /// The number of entries.
     pub len: usize,
-    /// The removed entries that were pending.
+    /// The ids that are no longer pending.
     pub were_pending: Vec<StreamId>,
     /// The removed entries that came after one that stays.
     pub out_of_order: Vec<StreamId>,
 }
 
 impl Stream {
+    /// The most ids that [`Self::drop_stale_references`] removes at a time. Later trims remove the rest.
+    pub(crate) const MAX_STALE_REFERENCES: usize = 10_000;
+
     /// Removes the oldest entries one by one, as far as `references` allows. With a `limit`, it stops before a node that could exceed it.
     pub fn trim_referenced(
         &mut self,
@@ -75,6 +81,33 @@ impl Stream {
             from = first.next().filter(|_| goes_on);
         }
         trimmed
+    }
+
+    /// Completes a trim with DELREF: removes the pending ids in the trimmed range whose entries were deleted earlier. The range ends at
+    /// the first remaining entry, and MINID also ends it. A MAXLEN that has removed no entry has no range.
+    pub fn drop_stale_references(
+        &mut self,
+        keep: Keep,
+        trimmed: &mut Trimmed,
+        edit: &mut Edit<'_>,
+    ) {
+        // Only the first node counts, because a part may not have the second one.
+        let first = self.0.nodes.first_key_value();
+        let first = first.map(|(&id, node)| node.entries().next().map_or(id, |entry| entry.id));
+        let end = match keep {
+            Keep::From(id) => Bound::Excluded(first.map_or(id, |first| first.min(id))),
+            Keep::Last(_) if trimmed.len == 0 => return,
+            Keep::Last(_) => first.map_or(Bound::Unbounded, Bound::Excluded),
+        };
+        let stale = self.0.groups.values().flat_map(|group| {
+            let pending = group.pending.range((Bound::Unbounded, end));
+            pending.map(|(&id, _)| id).take(Self::MAX_STALE_REFERENCES)
+        });
+        let stale = BTreeSet::from_iter(stale);
+        for id in stale.into_iter().take(Self::MAX_STALE_REFERENCES) {
+            self.drop_references(id, edit);
+            trimmed.were_pending.push(id);
+        }
     }
 }
 

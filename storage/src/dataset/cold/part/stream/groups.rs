@@ -9,7 +9,7 @@ use super::{Gathered, GroupNeed, StreamPart, give_up_if};
 use crate::dataset::cold::part::effort::{Effort, FEW};
 use crate::dataset::cold::part::reader::ElementReader;
 use crate::types::stream::group_records::{ConsumerRecord, GroupRecord, PendingRecord, Seniority};
-use crate::types::stream::{StreamId, StreamShape};
+use crate::types::stream::{References, Stream, StreamId, StreamShape};
 use crate::{Error, Result, random};
 
 const ALL: RangeInclusive<StreamId> = StreamId::MIN..=StreamId::MAX;
@@ -314,6 +314,34 @@ impl StreamPart<'_> {
         for key in groups {
             let group = *self.groups.get(key).ok_or_else(damaged)?;
             self.keep_all(&group, self.reader.pending(&group, ids.clone(), false))?;
+        }
+        Ok(())
+    }
+
+    /// Adds the pending entries up to `end` that [`Stream::drop_stale_references`] may remove. The part already has those of the entries
+    /// that are trimmed. This never gives up: older members do not read them, and must agree on which scripts are rejected.
+    pub(super) fn read_stale_references(
+        &mut self,
+        groups: &[Vec<u8>],
+        references: References,
+        end: StreamId,
+    ) -> Result<()> {
+        for key in groups.iter().filter(|_| references == References::Delete) {
+            let mut group = *self.groups.get(key).ok_or_else(damaged)?;
+            let mut left = Stream::MAX_STALE_REFERENCES;
+            for (nth, pending) in self.reader.pending(&group, ALL, false).enumerate() {
+                let pending = pending?;
+                if nth == 0 {
+                    // So the next trim does not scan the records that earlier trims have deleted.
+                    group.counts.first = pending.id;
+                }
+                if left == 0 || pending.id > end {
+                    break;
+                }
+                left -= usize::from(!self.found.records.contains_key(&pending.record.0));
+                self.keep_pending(&group, &pending)?;
+            }
+            *self.groups.get_mut(key).ok_or_else(damaged)? = group;
         }
         Ok(())
     }

@@ -301,6 +301,7 @@ impl<'d> StreamPart<'d> {
             .unwrap_or(StreamId::MAX);
         let (mut len, mut is_certain, mut goes_on) = (self.shape.len, true, true);
         let (mut held, mut held_bytes, mut one_stays, mut passed) = (0, 0, false, None);
+        let mut end = StreamId::MAX;
         for (nth, node) in self.walk(ALL, false).enumerate() {
             give_up_if(
                 self.effort.ends_after(nth) || self.effort.is_full(held, held_bytes, self.focus),
@@ -308,7 +309,9 @@ impl<'d> StreamPart<'d> {
             let node = node?;
             let (live, last) = (node.summary.entries.len(), node.summary.last);
             if !goes_on {
-                return self.keep(&node);
+                self.keep(&node)?;
+                end = node.ids().next().unwrap_or(node.first);
+                return Ok(self.read_stale_references(&groups, references, end)?);
             }
             let pending = self.references(&groups, node.first..=last)?;
             let (may_go, must_go) = match keep {
@@ -346,6 +349,7 @@ impl<'d> StreamPart<'d> {
             );
             if !may_go && matches!(keep, Keep::Last(_)) {
                 // Some of its entries stay.
+                end = last;
                 break;
             }
         }
@@ -354,7 +358,7 @@ impl<'d> StreamPart<'d> {
             self.keep(&node)?;
             self.read_references(&groups, node.first..=node.summary.last)?;
         }
-        Ok(())
+        Ok(self.read_stale_references(&groups, references, end)?)
     }
 
     fn add_trimmed(&mut self, node: &StreamNode) {
