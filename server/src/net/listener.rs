@@ -273,7 +273,8 @@ impl IoThreads {
         }
         if !listeners.sentinel.is_empty() {
             let sentinel = Arc::new(Sentinel::new(shared));
-            accepting.spawn(Arc::clone(&sentinel).watch());
+            // It outlives the listeners, so that a stopping leader's subscribers learn of its successor.
+            tokio::spawn(Arc::clone(&sentinel).watch());
             for listener in listeners.sentinel {
                 let listener = TcpListener::from_std(listener)?;
                 accepting.spawn(Arc::clone(&sentinel).accept(listener));

@@ -8,9 +8,10 @@ use base::os::supervisor;
 use futures_util::future::join_all;
 use machine::KeyState;
 use node::region::Region;
-use node::services::Shared;
+use node::services::{Shared, clients};
 use node::store::StopMode;
 use raftstore::{Role, region_span};
+use storage::ids::StoreId;
 use tracing::Instrument;
 
 /// How long a stopping node waits for its last checkpoint; the log has everything anyway.
@@ -113,7 +114,11 @@ async fn report_saving(shared: &Shared) {
 
 /// Hands over the leaderships, and takes the last checkpoints.
 pub(super) async fn finish(shared: &Shared, how: StopMode) {
-    let regions = shared.regions.each();
+    let (regions, root) = (shared.regions.each(), shared.regions.root());
+    // The other nodes report a stopping node as down, and do not ask it to drain.
+    if shared.store.config.load().sentinel_port != 0 && successor(root).is_some() {
+        clients::drain(shared, shared.store.id).await;
+    }
     join_all(
         regions
             .iter()
@@ -131,10 +136,15 @@ pub(super) async fn finish(shared: &Shared, how: StopMode) {
     shared.store.stop.send_replace(StopMode::Now);
 }
 
+/// The node that takes over, if this one leads.
+fn successor(region: &Region) -> Option<StoreId> {
+    let status = region.status();
+    status.successor().filter(|_| status.role == Role::Leader)
+}
+
 /// A leader lets another voter take over before it stops, so that nobody has to wait for an election.
 async fn hand_over(shared: &Shared, region: &Region) {
-    let status = region.status();
-    let Some(to) = status.successor().filter(|_| status.role == Role::Leader) else {
+    let Some(to) = successor(region) else {
         return;
     };
     let mut leaders = region.subscribe_leader();

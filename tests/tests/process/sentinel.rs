@@ -160,6 +160,25 @@ struct Trio {
 
 impl Trio {
     fn start(options: &[&str]) -> Self {
+        let trio = Self::launch(options);
+        trio.until_whole();
+        trio
+    }
+
+    /// Nodes that forward writes, instead of redirecting them.
+    fn forwarding() -> Self {
+        let trio = Self::launch(&["--cluster-enabled", "no"]);
+        until("every node offers both replicas", || {
+            let is_whole = |node: &Node| {
+                let replicas = call(&mut node.sentinel(), "SENTINEL REPLICAS mymaster");
+                replicas.matches("flags slave ").count() == 2
+            };
+            trio.nodes.iter().all(is_whole).then_some(())
+        });
+        trio
+    }
+
+    fn launch(options: &[&str]) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let ports = [0; 3].map(|_| free_port());
         let peers = (1..)
@@ -183,9 +202,7 @@ impl Trio {
             node.server.wait_until_it_answers();
         }
         let known = nodes.iter().map(Known::of).collect();
-        let trio = Self { nodes, known, dir };
-        trio.until_whole();
-        trio
+        Self { nodes, known, dir }
     }
 
     fn until_whole(&self) {
@@ -346,6 +363,54 @@ fn failover_hands_over_through_any_node_and_never_to_a_lost_one() {
     });
     let replicas = call(&mut node.sentinel(), "SENTINEL SENTINELS mymaster");
     assert_eq!(replicas.matches("s_down").count(), 2, "{replicas}");
+}
+
+/// go-redis closes its connections to the old master at this event, and resends what is unanswered.
+#[test]
+fn a_planned_switch_is_published_after_the_replies_of_the_old_master() {
+    let mut trio = Trio::forwarding();
+    for (count, stops) in [(1, false), (3, true)] {
+        let [leader, follower, _] = trio.roles();
+        let mut listener = trio.nodes[follower].listen();
+        let (mut writer, mut other) = (
+            trio.nodes[leader].server.client(),
+            trio.nodes[leader].server.client(),
+        );
+        // No node has nine replicas, so the pipeline outlasts the transfer.
+        writer
+            .send(b"INCR n\r\nWAIT 9 400\r\nINCR n\r\n")
+            .expect("sent");
+        until("the pipeline has begun", || {
+            let now = call(&mut other, "GET n").parse().ok();
+            (now >= Some(count)).then_some(())
+        });
+        match stops {
+            true => trio.hurt(leader, Fault::Stop),
+            false => assert_eq!(call(&mut other, "RAFT.TRANSFER_LEADER"), "OK"),
+        }
+        hear(&mut listener, "+switch-master ");
+        writer.stream().set_nonblocking(true).expect("a socket");
+        let replies = [(); 3].map(|()| show(&writer.reply().expect("it has arrived")));
+        assert_eq!(replies[2], (count + 1).to_string());
+    }
+}
+
+/// Redisson polls for the master, so it writes to the old one after the switch. It then closes its connections, and resends the write.
+#[test]
+fn the_old_master_drops_the_write_of_a_client_that_leaves_after_the_switch() {
+    let trio = Trio::forwarding();
+    let [leader, follower, _] = trio.roles();
+    let [mut leaves, mut stays] = [(); 2].map(|()| trio.nodes[leader].server.client());
+    let mut poller = trio.nodes[follower].sentinel();
+    let ask = "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster";
+    let before = call(&mut poller, ask);
+    assert_eq!(call(&mut poller, "SENTINEL FAILOVER mymaster"), "OK");
+    assert_ne!(call(&mut poller, ask), before);
+    leaves.send(b"PING\r\nINCR n\r\n").expect("sent");
+    drop(leaves);
+    assert_eq!(call(&mut stays, "EXISTS n"), "0");
+    assert_eq!(call(&mut stays, "INCR n"), "1");
+    assert_eq!(call(&mut stays, "GET n"), "1");
 }
 
 /// The reply to each command begins with the text beside it.

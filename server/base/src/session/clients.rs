@@ -134,6 +134,8 @@ pub struct Client {
     busy: AtomicBool,
     /// The running command may change data.
     writing: AtomicBool,
+    /// It has begun a pipeline that may write, and has not sent all of its replies.
+    answering: AtomicBool,
     /// It closes when its present command is answered.
     closing: AtomicBool,
     killed: AtomicBool,
@@ -254,6 +256,7 @@ impl Client {
             counted_bytes: AtomicUsize::new(0),
             busy: AtomicBool::new(false),
             writing: AtomicBool::new(false),
+            answering: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             killed: AtomicBool::new(false),
             finishing: AtomicBool::new(false),
@@ -331,6 +334,18 @@ impl Client {
     /// Whether it executes something that may change data.
     pub fn is_writing(&self) -> bool {
         self.writing.load(Ordering::Acquire)
+    }
+
+    /// Notes whether it has begun a pipeline that may write, and has not sent all of its replies.
+    #[inline]
+    pub fn note_answering(&self, answering: bool) {
+        self.answering.store(answering, Ordering::Release);
+    }
+
+    /// See [`Self::note_answering`].
+    #[inline]
+    pub fn is_answering(&self) -> bool {
+        self.answering.load(Ordering::Acquire)
     }
 
     /// Notes the keys that it watches.

@@ -204,6 +204,10 @@ impl<S: Socket> ClientConnection<S> {
                 };
                 let more = self.pipeline.finish();
                 self.note_buffers()?;
+                // An incomplete request belongs to the pipeline that has begun.
+                if self.pipeline.buffered() == 0 {
+                    client.note_answering(false);
+                }
                 if !ran || !more {
                     // Any remaining input is the beginning of an incomplete request.
                     break;
@@ -272,6 +276,12 @@ impl<S: Socket> ClientConnection<S> {
                 &mut self.stream,
             );
             client.note_busy(true);
+            if runner.begin_answering() {
+                tokio::select! {
+                    () = Box::pin(runner.wait_for_hold()) => {}
+                    () = client.until_killed() => return Err(killed()),
+                }
+            }
             at = tokio::select! {
                 biased;
                 at = runner.run(at) => at,

@@ -60,6 +60,8 @@ pub struct Shared {
     pub clients: ClientRegistry,
     /// Other nodes that do not know of a pause yet, or of its end.
     pub late: clients::Late,
+    /// Holds writes while Sentinel clients leave this node.
+    pub write_hold: clients::WriteHold,
     /// The subscriptions, and the state of Pub/Sub between nodes.
     pub pubsub: pubsub::PubSub,
     /// The feeds that bring listeners the events of placed Regions.
@@ -107,6 +109,7 @@ impl Shared {
             registry,
             commit,
             late: Default::default(),
+            write_hold: Default::default(),
             pubsub: Default::default(),
             eviction_is_held_back: AtomicBool::new(false),
             settings: Default::default(),

@@ -75,7 +75,9 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
         ClientCommand::Pause(mode, length) => clients::pause(asked, mode, length).await?,
         ClientCommand::Unpause => clients::unpause(asked).await?,
         // Only nodes send these.
-        ClientCommand::HoldBack(..) | ClientCommand::Learn => return Err(CommandError::SYNTAX),
+        ClientCommand::HoldBack(..) | ClientCommand::Learn | ClientCommand::Drain => {
+            return Err(CommandError::SYNTAX);
+        }
     }
     answer::ok(&call)
 }

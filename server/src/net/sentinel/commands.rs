@@ -156,10 +156,8 @@ fn subscribe(connection: &mut SentinelConnection, name: &str, rest: &[Vec<u8>]) 
 /// Returns the members, after waiting for a leader, and the master's address: that of the leader, or of the last leader.
 async fn master(connection: &SentinelConnection) -> (Topology, Option<(String, u16)>) {
     let is_tls = connection.session.client.address.is_tls;
-    let members = Topology::with_leader(&connection.sentinel.shared).await;
     // A node in this reply may be gone before the next check. Subscribers must be notified of that too.
-    connection.sentinel.publish(&members);
-    let members = members.seen_by(is_tls);
+    let members = connection.sentinel.announce().await.seen_by(is_tls);
     let last = || {
         let reported = connection.sentinel.reported.read();
         reported.as_ref().map(|reported| {

@@ -4,6 +4,8 @@
 //! replicas. This module only reports Raft's decisions and the leader's list of live members ([`node::services::members`]). A query waits
 //! for a leader as long as any request does (`election-hold-ms`). After that it returns the last known leader.
 //!
+//! A new master is named only after the old one has [drained](clients::drain) its clients, unless the old one is down.
+//!
 //! Clients log in as on the other ports, unless this one has a password of its own or none. That login gives no right over other clients.
 //!
 //! Subscriptions end with their connection, and so with this node's process. A subscriber that falls behind is disconnected. A node that
@@ -32,9 +34,10 @@ use base::os::tls;
 use base::session::ClientAddress;
 use base::session::clients::OpenSocket;
 use node::client::registered::Registered;
-use node::services::Shared;
 use node::services::members::Topology;
+use node::services::{Shared, clients};
 use parking_lot::RwLock;
+use storage::ids::StoreId;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::broadcast;
 use tokio::time::timeout;
@@ -69,6 +72,8 @@ pub(super) struct Sentinel {
     changes: broadcast::Sender<Arc<ClusterChange>>,
     /// Held during SENTINEL FAILOVER.
     failover: tokio::sync::Mutex<()>,
+    /// The last term for whose leader the old master was drained. Held during a drain.
+    drained_term: tokio::sync::Mutex<u64>,
 }
 
 impl Sentinel {
@@ -79,6 +84,7 @@ impl Sentinel {
             reported: RwLock::new(None),
             changes: broadcast::Sender::new(MAX_CHANGES),
             failover: tokio::sync::Mutex::default(),
+            drained_term: tokio::sync::Mutex::default(),
         }
     }
 
@@ -90,12 +96,36 @@ impl Sentinel {
             let view = self.view(&Topology::of(&self.shared));
             if view.is_some_and(|view| self.is_news(&view)) {
                 // Publish only what a leader confirms. A leader that wakes from a freeze would report all others as lost.
-                self.publish(&Topology::with_leader(&self.shared).await);
+                self.announce().await;
             }
             if let Ok(Err(_)) = timeout(POLL_INTERVAL, leaders.changed()).await {
                 return;
             }
         }
+    }
+
+    /// Returns the topology that clients may be told now, and publishes its changes. It waits for a leader, and for the old master's drain.
+    async fn announce(&self) -> Topology {
+        let mut members = Topology::with_leader(&self.shared).await;
+        if let Some(old) = self.master_to_drain(&members) {
+            let mut drained_term = self.drained_term.lock().await;
+            if *drained_term < members.term {
+                clients::drain(&self.shared, old).await;
+                *drained_term = members.term;
+            }
+            drop(drained_term);
+            members = Topology::with_leader(&self.shared).await;
+        }
+        self.publish(&members);
+        members
+    }
+
+    /// The master that was named last, if it is up, another node leads, and this port has a connection that could learn of that.
+    fn master_to_drain(&self, members: &Topology) -> Option<StoreId> {
+        let old = self.reported.read().as_ref()?.master.store;
+        let is_down = members.all.iter().any(|it| it.store == old && it.is_lost);
+        let has_clients = self.changes.receiver_count() > 0;
+        (members.leader? != old && !is_down && has_clients).then_some(old)
     }
 
     fn view(&self, members: &Topology) -> Option<ClusterView> {

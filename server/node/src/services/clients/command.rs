@@ -28,6 +28,9 @@ pub(super) const HOLD_BACK: &[u8] = b"hold-back";
 /// The subcommand of [`ClientCommand::Learn`].
 pub(super) const LEARN: &[u8] = b"learn";
 
+/// The subcommand of [`ClientCommand::Drain`].
+pub(super) const DRAIN: &[u8] = b"drain";
+
 /// A command about clients.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ClientCommand {
@@ -51,6 +54,8 @@ pub enum ClientCommand {
     HoldBack(PauseMode, Duration, Vec<StoreId>),
     /// `CLIENT learn`, also only between nodes. It only delivers the pause state that travels with every command.
     Learn,
+    /// `CLIENT drain`, also only between nodes: the receiver was the master, and Sentinel clients are about to learn of another.
+    Drain,
 }
 
 impl ClientCommand {
@@ -66,6 +71,7 @@ impl ClientCommand {
             b"unpause" => Self::Unpause,
             HOLD_BACK => holds_back(&mut args)?,
             LEARN => Self::Learn,
+            DRAIN => Self::Drain,
             _ => return Err(CommandError::wrong_subcommand("CLIENT", name)),
         };
         args.finish()?;
@@ -194,7 +200,8 @@ pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
         ClientCommand::List(_)
         | ClientCommand::Kill(_)
         | ClientCommand::Unblock { .. }
-        | ClientCommand::Learn => {}
+        | ClientCommand::Learn
+        | ClientCommand::Drain => {}
     }
     let own = Arc::clone(shared);
     // The thread that receives the request must not wait.
@@ -210,6 +217,10 @@ async fn finish(shared: &Shared, client_command: ClientCommand) -> RaftCmdRespon
         ClientCommand::Unblock { id, with_error } => Some(unblock(shared, id, with_error).into()),
         ClientCommand::Pause(..) => {
             super::pause::settled(shared).await;
+            None
+        }
+        ClientCommand::Drain => {
+            super::drain::drain_own(shared).await;
             None
         }
         ClientCommand::HoldBack(..) => Some(leads(shared).await.into()),

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | this one | a command on its way to all nodes |
 //! | `command` | a parsed command, and its execution on a node's own clients |
+//! | `drain` | holds the writes of the former leader's clients while Sentinel clients leave it |
 //! | `filter` | which connections a command selects |
 //! | `line` | the line of a connection |
 //! | `pause` | a pause that holds for all nodes, even unreachable ones |
@@ -19,6 +20,7 @@
 pub mod line;
 
 mod command;
+mod drain;
 mod filter;
 mod late;
 mod pause;
@@ -36,6 +38,8 @@ use crate::rpc::marks::{CLIENTS, LIST_CLIENTS};
 use crate::rpc::{self, Answer, Method, NoAnswer, Rpc};
 
 pub use command::{ClientCommand, arrived};
+pub(crate) use drain::held_until;
+pub use drain::{WriteHold, drain};
 pub use filter::ClientFilter;
 pub use late::Late;
 pub use pause::{DataPause, pause, unpause};
