@@ -76,6 +76,8 @@ pub struct Server {
     child: Child,
     /// `None` once the process has ended and its output is checked.
     output: Option<Output>,
+    /// The process has answered, so it has created its directory.
+    has_answered: bool,
     /// A directory that must outlive the process.
     temporary: Option<Arc<TempDir>>,
     port: u16,
@@ -141,6 +143,7 @@ impl Server {
         RUNNING.lock().insert(child.id());
         Self {
             output: Some(Output::of(&mut child)),
+            has_answered: false,
             temporary: None,
             child,
             port,
@@ -173,6 +176,7 @@ impl Server {
             let reply = client.call(&["PING"]).ok()?;
             (reply.as_str() == Some("PONG")).then_some(())
         });
+        self.has_answered = true;
     }
 
     /// Its data directory.
@@ -190,10 +194,17 @@ impl Server {
 
     /// `kill -9`, and waits for the end.
     pub fn kill(&mut self) {
+        let has_lost_dir = self.has_answered && !self.has_ended() && !self.dir.exists();
         // An error means that it has ended already.
         let _ = self.child.kill();
         let status = self.child.wait().expect("it can be waited for");
         self.assert_no_crash(status);
+        // The server would crash only if it happened to write in between, so the test would fail rarely.
+        assert!(
+            !has_lost_dir || std::thread::panicking(),
+            "{} was removed before the server ended. Use Server::start_temporary, or declare the directory before the server",
+            self.dir.display()
+        );
     }
 
     /// Sends a signal.

@@ -34,3 +34,13 @@ fn an_abort_without_a_report_fails_the_test() {
     server.signal(Signal::ABORT);
     server.wait();
 }
+
+#[test]
+#[should_panic(expected = "was removed before the server ended")]
+fn removing_the_directory_of_a_running_server_fails_the_test() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(&dir.path().join("data"), &[]);
+    // A running server would notice at some time, and the test would fail with its report.
+    server.pause();
+    std::fs::remove_dir_all(server.dir()).expect("removed");
+}

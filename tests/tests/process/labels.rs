@@ -1,5 +1,7 @@
 //! Queries of time series by label, and rules whose keys are in different slots.
 
+use std::sync::Arc;
+
 use resp::Frame;
 use tempfile::TempDir;
 use tests::process::{Client, Cluster, Server, until};
@@ -16,9 +18,8 @@ const QUERIES: [&str; 7] = [
     "TS.MGET FILTER kind=none",
 ];
 
-pub(super) fn start(options: &[&str]) -> (Server, TempDir) {
-    let dir = tempfile::tempdir().expect("a directory");
-    (Server::start(dir.path(), options), dir)
+pub(super) fn start(options: &[&str]) -> (Server, Arc<TempDir>) {
+    Server::start_temporary(options)
 }
 
 /// Sends commands that are separated by semicolons as one pipeline. None may fail.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use resp::Frame;
 use rustix::process::Signal;
@@ -28,10 +29,11 @@ impl Node {
         }
     }
 
-    fn alone(options: &[&str]) -> (Self, TempDir) {
+    fn alone(options: &[&str]) -> (Self, Arc<TempDir>) {
         let dir = tempfile::tempdir().expect("a directory");
         let mut node = Self::start(free_port(), &dir.path().join("data"), options);
         node.server.wait_until_it_answers();
+        let dir = node.server.keep_alive(dir);
         (node, dir)
     }
 

@@ -12,9 +12,8 @@ use tests::process::{Server, free_port, until};
 /// Stands in keys, values and passwords, and must stand in no report.
 const SECRET: &str = "s3cret";
 
-fn start(options: &[&str]) -> (Server, TempDir) {
-    let dir = tempfile::tempdir().expect("a directory");
-    (Server::start(dir.path(), options), dir)
+fn start(options: &[&str]) -> (Server, Arc<TempDir>) {
+    Server::start_temporary(options)
 }
 
 /// The report, or the error.
