@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 
 use storage::dataset::{Object, Txn, View};
-use storage::level::{COMMON_CURSORS, Level};
+use storage::level::{COMMON_CURSORS, Level, WALL_CLOCK_TIMES};
 use storage::random;
 use storage::skew::ClockSkew;
 use storage::types::table::Cursors;
@@ -40,6 +40,14 @@ impl<'a> ReadContext<'a> {
     /// Whether the reply may have the form that `level` introduced. Only a script needs the same reply from all versions.
     pub fn may_answer_as(&self, level: Level) -> bool {
         !self.in_script || self.view.dataset().level() >= level
+    }
+
+    /// Like [`Txn::skew_ms`], for a read.
+    pub fn skew_ms(&self) -> u64 {
+        match self.view.dataset().level() >= WALL_CLOCK_TIMES {
+            true => self.skew.ahead_ms(),
+            false => 0,
+        }
     }
 
     /// The cursors of HSCAN, SSCAN and ZSCAN.

@@ -391,6 +391,11 @@ fn expiry_and_idempotent_messages_keep_their_durations_under_skew() {
     replica.expect("XADD s IDMP p other * f v", UNIX_MS + 98_766);
     replica.expect("XADD s IDMP p m * f v", UNIX_MS);
     replica.expect("PTTL lock", 1234);
+    replica.expect(
+        "EVAL return(redis.call('RESTORE','t',0,redis.call('DUMP','s'))) 0",
+        "OK",
+    );
+    replica.expect("XADD t IDMP p m * f v", UNIX_MS);
     replica.unix_ms += 1235;
     replica.expect("XADD s IDMP p m * f v", UNIX_MS + 100_001);
     replica.expect("PTTL lock", -2);

@@ -76,6 +76,13 @@ impl<'a> Object<'a> {
         Self { order, ..self }
     }
 
+    /// Prepares a value for serialization while the Region's time is `skew_ms` ahead. Only the messages of a stream expire by Unix time.
+    pub fn set_skew_ms(&mut self, skew_ms: u64) {
+        if self.kind() == Kind::Stream {
+            self.now_ms = self.now_ms.saturating_sub(skew_ms);
+        }
+    }
+
     /// The type.
     pub fn kind(&self) -> Kind {
         match &self.source {

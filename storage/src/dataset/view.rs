@@ -45,7 +45,7 @@ pub struct View<'a> {
     db: DbIndex,
     physical: PhysicalDb,
     now_ms: u64,
-    /// The clock skew of the entry for which the view reads.
+    /// The clock skew of the entry or the RDB file for which the view reads.
     skew_ms: u64,
     touches: bool,
     order: TableOrder,
@@ -259,6 +259,12 @@ impl<'a> View<'a> {
         self.skew_ms = skew_ms;
         self.entry_max_bytes = NonZeroUsize::new(max_bytes);
         self.order = order;
+        self
+    }
+
+    /// Sets the clock skew for [`Self::for_each_value`].
+    pub(crate) fn with_skew_ms(mut self, skew_ms: u64) -> Self {
+        self.skew_ms = skew_ms;
         self
     }
 
@@ -736,8 +742,10 @@ impl<'a> View<'a> {
             let mut range = self.range(Position { slot, hash: 0 }, u32::MAX);
             (range.elements, range.strings, range.most_bytes) = (true, true, most_bytes);
             let flow = walk::walk_slot(self.dataset, range, |_, group| {
-                group.iter().try_for_each(|found| {
-                    visit(&found.key, self.finds(found).then_some(&found.object))
+                group.iter_mut().try_for_each(|found| {
+                    let is_there = self.finds(found);
+                    found.object.set_skew_ms(self.skew_ms);
+                    visit(&found.key, is_there.then_some(&found.object))
                 })
             })?;
             if flow.is_break() {

@@ -75,10 +75,11 @@ fn whole_key(
     }
     txn.unfocus();
     let (db, key, view) = (txn.db(), write.args[position], txn.view());
-    let Some(object) = view.peek(key)? else {
+    let Some(mut object) = view.peek(key)? else {
         effects.push(db, &[b"DEL", key]);
         return Ok(());
     };
+    object.set_skew_ms(txn.skew_ms());
     let at_ms = object.expire_at_ms().map(|at_ms| write.unix_ms(at_ms));
     if let Some(hash) = object.hash()
         && hash.iter_expiring().any(|(_, _, at_ms)| at_ms.is_some())

@@ -25,7 +25,8 @@ pub(super) fn dump(
     let key = args.bytes()?;
     match ctx.view.lookup(key)? {
         Some(object) if ctx.defers(object.all_work()) => {}
-        Some(object) => {
+        Some(mut object) => {
+            object.set_skew_ms(ctx.skew_ms());
             if matches!(object.kind(), Kind::String | Kind::Bloom) {
                 let bytes = object.element_count() * object.element_bytes();
                 budget::check_copy(&ctx.view, &object, bytes as usize)?;

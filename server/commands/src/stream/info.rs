@@ -3,7 +3,7 @@
 //! The fields that Redis 8 has added come last, unlike in Redis. So programs that read the other fields by position still find them.
 
 use resp::Writer;
-use storage::level::{Level, REDIS_8, WALL_CLOCK_TIMES};
+use storage::level::{Level, REDIS_8};
 use storage::types::stream::{Consumer, Group, StreamId, StreamRef};
 
 use super::super::args::Args;
@@ -35,10 +35,7 @@ pub(super) fn stream(
         .flat_map(|(_, group)| group.pending.values().take(count.unwrap_or(0)));
     Budget::of(&ctx.view).check(pending.map(|it| it.consumer.len()).sum())?;
     let level = ctx.view.dataset().level();
-    let skew_ms = match level >= WALL_CLOCK_TIMES {
-        true => ctx.skew.ahead_ms(),
-        false => 0,
-    };
+    let skew_ms = ctx.skew_ms();
     let idmp = (level >= REDIS_8).then(|| idmp_fields(stream.at_unix_time(skew_ms)));
     out.map(if count.is_some() { 9 } else { 10 } + idmp.map_or(0, |fields| fields.len()));
     write_number("length", stream.len() as u64, out);

@@ -84,7 +84,10 @@ pub fn save_all<W: Write + Seek>(
         let views = || {
             datasets
                 .iter()
-                .map(|it| it.view(db, facts.expiry_ms))
+                .map(|it| {
+                    it.view(db, facts.expiry_ms)
+                        .with_skew_ms(facts.skew.ahead_ms())
+                })
                 .filter(|view| !view.is_empty())
         };
         let keys = views().map(|view| view.len()).sum();
