@@ -504,6 +504,36 @@ fn the_stream_has_no_payload_that_only_redis_or_only_valkey_reads() {
     }
 }
 
+/// Redis 8.8 makes neither change by itself.
+#[test]
+fn a_replica_is_sent_the_changes_that_xsetid_and_delref_make_to_groups() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), &["--repl-ping-replica-period", "3600"]);
+    let (_, mut stream) = sync(&server, None);
+    let mut client = server.client();
+    for command in [
+        "XADD s 1 f v",
+        "XADD s 2 f v",
+        "XGROUP CREATE s g 0",
+        "XREADGROUP GROUP g c STREAMS s >",
+        "XDEL s 1",
+        "XTRIM s MINID 2 DELREF",
+        "XSETID s 2 ENTRIESADDED 1",
+    ] {
+        let reply = client.call(&command.split(' ').collect::<Vec<_>>());
+        assert!(!reply.expect("a reply").is_error(), "{command}");
+    }
+    let mut received = Vec::new();
+    for effect in ["XACK s g 1-0", "XGROUP SETID s g 2-0 ENTRIESREAD 1"] {
+        let mut expected = BytesMut::new();
+        encode_command(&effect.split(' ').collect::<Vec<_>>(), &mut expected);
+        while !received.ends_with(&expected) {
+            let read = stream.read_until(b'\n', &mut received);
+            assert!(read.is_ok_and(|bytes| bytes > 0), "{effect} is missing");
+        }
+    }
+}
+
 #[test]
 fn a_file_for_valkey_is_saved_and_replaced() {
     let dir = tempfile::tempdir().expect("a directory");

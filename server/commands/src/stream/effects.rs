@@ -8,10 +8,10 @@ use storage::dataset::{GroupNeed, Object, Txn};
 use storage::types::stream::{Group, References, StreamId, StreamRef};
 
 use super::delete::{DELETED, Deletion, NOT_FOUND};
-use super::needs;
 use super::parse::{self, Syntax};
 use super::read::Request;
-use crate::args::Args;
+use super::{add, needs};
+use crate::args::{Args, is_one_of};
 use crate::effects::{Effects, Write};
 use crate::needs::nothing;
 
@@ -112,6 +112,24 @@ pub(super) fn trimmed(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effect
         with_ids(&[b"XDEL", key], &trimmed.out_of_order, txn, effects);
     }
     unreferenced(key, &trimmed.were_pending, txn, effects)
+}
+
+/// XSETID, then the counts of the groups that it may have lowered. A replica with Redis 8.8 would keep them.
+pub(super) fn id_set(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
+    effects.push(txn.db(), write.args);
+    let (key, mut options) = (write.args[1], write.args[3..].iter());
+    if !add::clamps_groups(txn) || !options.any(|arg| is_one_of(arg, &["ENTRIESADDED"])) {
+        return Ok(());
+    }
+    let object = txn.view().peek_part(key, needs::all_groups)?;
+    if let Some(stream) = object.as_ref().and_then(Object::stream) {
+        for (name, group) in stream.groups() {
+            if group.entries_read == Some(stream.entries_added()) {
+                GroupEffects { key, name, group }.set_place(txn, effects);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Calls `of` with the counters of the stream that a command has just changed.

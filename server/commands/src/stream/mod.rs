@@ -110,7 +110,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .deny_oom()
         .fast(),
     DataCommand::write(docs::XSETID, -3, STREAM, &[UPDATE], add::xsetid)
-        .effects(rules::same)
+        .effects(effects::id_set)
         .selecting(needs::last_entry)
         .deny_oom()
         .fast(),
