@@ -134,6 +134,10 @@ pub(super) async fn finish(shared: &Shared, how: StopMode) {
         .await;
     }
     shared.store.stop.send_replace(StopMode::Now);
+    if how != StopMode::Now {
+        // Redisson reconnects to the old master until its next poll. After a quick restart, this node would forward its writes again.
+        shared.write_hold.until_over().await;
+    }
 }
 
 /// The node that takes over, if this one leads.

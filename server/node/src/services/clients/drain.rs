@@ -14,7 +14,7 @@
 //! | the asking node or its connection fails | the hold ends at its usual time |
 //! | the old master is down, or has an older version | the new master is named without a drain |
 //! | the old master becomes the leader again | connections that were opened since the drain began are not held |
-//! | the old master stops | it closes the held connections |
+//! | the old master stops | it closes the held connections, and its process ends only after the hold |
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use base::session::Client;
 use parking_lot::Mutex;
 use storage::ids::StoreId;
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, sleep_until, timeout};
 
 use super::command::DRAIN;
 use super::{TIMEOUT, command};
@@ -56,6 +56,13 @@ impl WriteHold {
     #[inline]
     pub fn may_be_on(&self) -> bool {
         self.is_on.load(Ordering::Acquire)
+    }
+
+    /// Waits for the end of the present hold, if there is one.
+    pub async fn until_over(&self) {
+        if let Some((_, until)) = self.period() {
+            sleep_until(until.into()).await;
+        }
     }
 
     fn set(&self, since: Instant, length: Duration) {
