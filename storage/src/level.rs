@@ -27,7 +27,7 @@
 //! | 14 | members of the Root that do not vote |
 //! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands; payloads of future RDB versions; hosts for clients; shorter waits for frozen members; `maxdisk`; transactions across Regions; search |
 //! | 16 | reads without leases; CONFIG SET on one node overrides the others; checks and purges bounded in bytes; victims that must still have an expiry; scripts that leave their slot are undone; packed elements in change sets; `memory-only`; sizes in the records of collections; consumer groups, searches in lists, long trims and intersections on parts; long strings apart from their keys; synonyms, dictionaries, suggestions and settings of search, and more options of indexes |
-//! | 17 | the corrections and limits whose constants below have this level |
+//! | 17 | a budget for DUMP; limits on the catalog, and entries with only the changed users; timestamps by the wall clock; a primary's write that fails in part stops its link; corrected RESTORE, XREAD `+`, XSETID, trims with DELREF, geospatial searches and ARLASTITEMS |
 
 use std::fmt;
 
@@ -245,13 +245,10 @@ pub const LONGEST_TTLS: Level = Level(17);
 /// From here on a write of a Redis primary that fails in part stops the link, whatever the shape of its reply.
 pub const PARTIAL_FAILURES: Level = Level(17);
 
-/// From here on scripts, functions, users, dictionaries and aliases have limits.
+/// From here on scripts, functions, users, index definitions and aliases have limits, and an entry may hold only the users that changed.
 pub const BOUNDED_CATALOG: Level = Level(17);
 
-/// From here on range deletes of paged values read only the pages at the ends of the range.
-pub const PAGED_RANGE_DELETES: Level = Level(17);
-
-/// From here on ARLASTITEMS skips deleted elements.
+/// From here on ARLASTITEMS returns the elements before a gap, and starts at the last element if the cursor is beyond it.
 pub const EXACT_LAST_ITEMS: Level = Level(17);
 
 /// From here on the times that commands store or return follow the leader's wall clock, even if the time of expiry is ahead of it.
