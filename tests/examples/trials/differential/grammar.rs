@@ -373,6 +373,13 @@ pub(crate) const FAMILIES: &[Family] = &[
             "Redis: XIDMPRECORD LATER consumer group later",
             "Redis: XCFGSET (LATER|kx) [IDMP-DURATION index] [IDMP-MAXSIZE index]",
             "Redis: XINFO STREAM LATER",
+            // The streams of `avoid_bugs_of_redis`.
+            "XADD (REFS|REFS|ADDED|READ) next e e",
+            "XADD (REFS|REFS|ADDED|READ) next (e e)+",
+            "XGROUP CREATE (REFS|ADDED) group (ZERO|id|$) MKSTREAM",
+            "XREADGROUP GROUP group consumer [COUNT index] STREAMS REFS >",
+            "XTRIM (ADDED|READ) MAXLEN index",
+            "XINFO GROUPS (REFS|ADDED|READ)",
         ],
     ),
     (
@@ -609,6 +616,7 @@ fn spoil(command: &mut Command, random: &mut ChaCha8Rng) {
 fn tame(command: &mut Command) {
     let name = command[0].to_ascii_uppercase();
     tame_times(&name, command);
+    avoid_bugs_of_redis(&name, command);
     // Nobody comes who would end a long wait.
     if let Some(timeout) = timeout_at(&name, command).and_then(|at| command.get_mut(at)) {
         *timeout = b"0.001".to_vec();
@@ -689,6 +697,39 @@ fn tame(command: &mut Command) {
             });
         }
         _ => {}
+    }
+}
+
+/// Keeps commands away from data on which Redis 8.8 has a bug that TinyKV does not have. All replies are still compared exactly.
+fn avoid_bugs_of_redis(name: &[u8], command: &mut Command) {
+    let (at, key) = match name {
+        // Redis leaves deleted entries pending. Only DELREF removes entries from this stream.
+        b"XADD" | b"XTRIM" if has_word(command, "DELREF") && has_word(command, "MAXLEN MINID") => {
+            (1, "REFS")
+        }
+        // In Redis a group's count can exceed the stream's. The groups of the first stream have no count, and those of the second read nothing.
+        b"XSETID" if has_word(command, "ENTRIESADDED") => (1, "ADDED"),
+        b"XGROUP" if has_word(command, "ENTRIESREAD") => (2, "READ"),
+        // Redis misses places on the limits of the map. Their scores have 53 or 54 bits.
+        b"ZADD" | b"ZINCRBY" => {
+            return replace_numbers(command, |it| (2_f64.powi(52)..2_f64.powi(54)).contains(&it));
+        }
+        [b'G', b'E', b'O', ..] => return replace_numbers(command, |it| it == 180.0),
+        _ => return,
+    };
+    if let Some(argument) = command.get_mut(at) {
+        *argument = key.into();
+    }
+}
+
+fn replace_numbers(command: &mut Command, is_avoided: fn(f64) -> bool) {
+    for argument in command {
+        let number = std::str::from_utf8(argument)
+            .ok()
+            .and_then(|text| text.parse().ok());
+        if number.is_some_and(is_avoided) {
+            *argument = b"179".to_vec();
+        }
     }
 }
 
