@@ -257,7 +257,7 @@ pub const WALL_CLOCK_TIMES: Level = Level(17);
 /// From here on a blocked `XREAD +` returns the last entry, a group's lag is never negative, and trims remove all references they should.
 pub const EXACT_STREAMS: Level = Level(17);
 
-/// From here on geospatial searches find places on the antimeridian.
+/// From here on geospatial searches find places on the antimeridian, and at the highest latitude.
 pub const ANTIMERIDIAN: Level = Level(17);
 
 impl fmt::Display for Level {
