@@ -11,12 +11,11 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 
 use super::DiskPosition;
-use super::sweep::first_expiry_ms;
 use super::walk::{self, Range};
 use crate::Result;
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
-use crate::dataset::format::record::PhysicalDb;
+use crate::dataset::format::record::{PhysicalDb, Stored};
 use crate::dataset::memory::entry::Entry;
 use crate::dataset::object::is_expired;
 use crate::proto::command::ExpiredKey;
@@ -51,6 +50,12 @@ impl Schedule {
         items.first().filter(|(at_ms, _)| *at_ms < before_ms)?;
         items.pop_first()
     }
+}
+
+/// When a key or its first field expires.
+pub(super) fn first_expiry_ms(stored: &Stored) -> Option<u64> {
+    let (of_field, _) = stored.field_expiries_ms();
+    stored.expire_at_ms.into_iter().chain(of_field).min()
 }
 
 /// When a key in memory, or its first field, expires.

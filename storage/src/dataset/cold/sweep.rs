@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
-use super::schedule::Schedule;
+use super::schedule::{Schedule, first_expiry_ms};
 use super::{DiskPosition, SLICE_BYTES};
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
@@ -81,12 +81,6 @@ pub(crate) fn expiry_of_large(key: &[u8], value: &Bytes) -> Option<(u16, u64)> {
         position.slot,
         first_expiry_ms(&Stored::decode(value).ok()?)?,
     ))
-}
-
-/// When a key or its first field expires.
-pub(super) fn first_expiry_ms(stored: &Stored) -> Option<u64> {
-    let (of_field, _) = stored.field_expiries_ms();
-    stored.expire_at_ms.into_iter().chain(of_field).min()
 }
 
 /// Where a sweep resumes. The default is the beginning. While keys are cold, a sweep must go on to its end, or some would be forgotten.
