@@ -84,7 +84,12 @@ fn a_replica_gets_filters_and_their_changes() {
         "BF.ADD large d",
         "BF.MADD valkey d e f g h i j",
         "BF.RESERVE fixed 0.01 1 NONSCALING",
+        // A rejected item would stop the replica's link.
         "BF.MADD fixed a b",
+        "BF.INSERT fixed ITEMS b",
+        "CF.RESERVE cuckoo 4 EXPANSION 0",
+        "CF.INSERT cuckoo ITEMS a b c d e f",
+        "CF.INSERTNX cuckoo ITEMS a g h",
         "COPY small copied",
         "COPY valkey away DB 1",
         "SET last 1",
@@ -94,7 +99,7 @@ fn a_replica_gets_filters_and_their_changes() {
     until("the writes", || {
         (say(replica, "GET last") == "1").then_some(())
     });
-    let keys = [&keys[..], &["fixed", "copied"]].concat();
+    let keys = [&keys[..], &["fixed", "cuckoo", "copied"]].concat();
     assert_eq!(digests(replica, &keys), digests(primary, &keys));
     say(replica, "SELECT 1");
     assert_eq!(say(replica, "BF.CARD away"), "10");

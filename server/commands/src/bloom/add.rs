@@ -10,6 +10,7 @@ use super::options::{self, Insertion};
 use super::{NOT_FOUND, error_text, filter};
 use crate::args::Args;
 use crate::context::{ReadContext, WriteContext};
+use crate::effects::{Effects, Write, rules};
 use crate::error::{CommandError, CommandResult};
 use crate::unchanged::{Probe, Unchanged};
 
@@ -98,6 +99,27 @@ pub(super) fn insert(
     add_all(ctx.txn, key, &Insertion::parse(args)?, out)
 }
 
+/// The effects of BF.MADD.
+pub(super) fn madd_effects(
+    write: &Write<'_>,
+    txn: &mut Txn<'_>,
+    effects: &mut Effects,
+) -> storage::Result<()> {
+    rules::accepted_items(write, txn, effects, write.args.len() - 2, |it| {
+        !it.is_error()
+    })
+}
+
+/// The effects of BF.INSERT.
+pub(super) fn insert_effects(
+    write: &Write<'_>,
+    txn: &mut Txn<'_>,
+    effects: &mut Effects,
+) -> storage::Result<()> {
+    let count = Insertion::parse(&mut Args::after(write.args, 1)).map_or(0, |it| it.items.len());
+    rules::accepted_items(write, txn, effects, count, |it| !it.is_error())
+}
+
 fn add_all(
     txn: &mut Txn<'_>,
     key: &[u8],
@@ -131,8 +153,7 @@ fn add_all(
     Ok(())
 }
 
-/// Refuses all items if they may take the filter beyond the limits. Redis has no such limits, and a link to Redis would not notice an error
-/// among the replies for single items.
+/// Refuses all items if they may take the filter beyond the limits. Redis has no such limits.
 fn check_limits(
     header: Header<'_>,
     items: &[&[u8]],

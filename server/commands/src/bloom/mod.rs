@@ -39,13 +39,13 @@ pub static COMMANDS: &[DataCommand] = &[
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write(docs::MADD, -3, BLOOM, &[INSERT], add::madd)
-        .effects(rules::same)
+        .effects(add::madd_effects)
         .cost(Cost::Of(cost::adding))
         .selecting(needs::all_members)
         .time(Time::LongIf(has_many_items))
         .deny_oom(),
     DataCommand::write(docs::INSERT, -4, BLOOM, &[INSERT], add::insert)
-        .effects(rules::same)
+        .effects(add::insert_effects)
         .cost(Cost::Of(cost::adding))
         .selecting(options::inserted_items)
         .time(Time::LongIf(has_many_items))

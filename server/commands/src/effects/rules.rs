@@ -23,6 +23,28 @@ pub fn same(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Resu
     Ok(())
 }
 
+/// The command without the items that a full filter has rejected, because a replica may stop at a write that fails in part.
+///
+/// The items are the last `count` arguments, and the reply is an array with their results. An item without a result was not tried.
+pub fn accepted_items(
+    write: &Write<'_>,
+    txn: &mut Txn<'_>,
+    effects: &mut Effects,
+    count: usize,
+    is_accepted: fn(&Frame) -> bool,
+) -> Result<()> {
+    let (head, items) = write.args.split_at(write.args.len() - count);
+    let reply = write.decoded_reply();
+    let results = items.iter().zip(reply.as_slice().unwrap_or_default());
+    let accepted = results.filter(|(_, result)| is_accepted(result));
+    let args = Vec::from_iter(head.iter().chain(accepted.map(|(item, _)| item)).copied());
+    // BF.INSERT may create a filter without any item.
+    if args.len() > head.len() || items.is_empty() {
+        effects.push(txn.db(), &args);
+    }
+    Ok(())
+}
+
 /// The client's payload may have a version that the replica refuses.
 pub(crate) fn restored_functions(
     write: &Write<'_>,

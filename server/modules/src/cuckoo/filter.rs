@@ -265,7 +265,7 @@ impl Filter {
                 return Ok(false);
             }
             self.sub_filters += 1;
-            // This refuses all items. A link to Redis would not notice a failure among the replies for single items.
+            // This refuses all items.
             require(
                 self.is_valid(),
                 "ERR Insufficient memory: the filter would exceed 512 MB or 1024 sub-filters",

@@ -50,12 +50,12 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
         .cost(ADDING)
         .deny_oom(),
     DataCommand::write(docs::INSERT, -4, GROUP, &[INSERT], write::insert::<false>)
-        .effects(rules::same)
+        .effects(write::insert_effects)
         .item_failure(ItemFailure::MinusOne(write::FULL))
         .cost(ADDING)
         .deny_oom(),
     DataCommand::write(docs::INSERTNX, -4, GROUP, &[INSERT], write::insert::<true>)
-        .effects(rules::same)
+        .effects(write::insert_effects)
         .item_failure(ItemFailure::MinusOne(write::FULL))
         .cost(ADDING)
         .deny_oom(),

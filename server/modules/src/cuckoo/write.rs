@@ -2,9 +2,10 @@
 
 use commands::args::Args;
 use commands::context::WriteContext;
+use commands::effects::{Effects, Write, rules};
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
-use resp::{Protocol, Writer};
+use resp::{Frame, Protocol, Writer};
 use storage::dataset::Txn;
 
 use super::filter::{Effort, Filter, MAX_BUCKET_SIZE, MAX_EXPANSION, MAX_ITERATIONS, Print};
@@ -186,6 +187,18 @@ pub(super) fn insert<const NX: bool>(
     insertion.run(ctx.txn, &mut |outcome| match out.protocol() {
         Protocol::Resp3 if !NX => out.boolean(outcome == Outcome::Added),
         _ => out.integer(outcome as i64),
+    })
+}
+
+/// The effects of CF.INSERT and CF.INSERTNX.
+pub(super) fn insert_effects(
+    write: &Write<'_>,
+    txn: &mut Txn<'_>,
+    effects: &mut Effects,
+) -> storage::Result<()> {
+    let count = Insertion::parse(&mut Args::new(write.args), false).map_or(0, |it| it.items.len());
+    rules::accepted_items(write, txn, effects, count, |result| {
+        !matches!(result, Frame::Boolean(false) | Frame::Integer(-1))
     })
 }
 
