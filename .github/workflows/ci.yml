@@ -94,7 +94,7 @@ jobs:
       - run: cargo test --locked
         env:
           PROPTEST_RNG_SEED: 1
-      - run: cargo test --locked --test process -- --skip limits::
+      - run: "cargo test --locked --test process -- --skip limits::"
 
   # macOS is for development, so no release waits for it. Tests that need Linux's /proc or /dev/full are left out.
   tests-macos:
