@@ -125,6 +125,7 @@ spec:
                   fieldPath: metadata.namespace
             - name: TINYKV_STATEFULSET
               value: tinykv
+            - {name: TINYKV_SELF_REPAIR, value: "yes"}
             # The initial members. Never change the list after the first start. Further pods join by themselves.
             - name: TINYKV_HOSTS
               value: >-

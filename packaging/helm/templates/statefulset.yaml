@@ -107,6 +107,7 @@ spec:
             - name: TINYKV_STATEFULSET
               value: {{ $name }}
             {{- end }}
+            - {name: TINYKV_SELF_REPAIR, value: "yes"}
             # The initial members. Never change the list after the first start. Further pods join by themselves.
             - name: TINYKV_HOSTS
               value: >-

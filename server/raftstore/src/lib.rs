@@ -101,7 +101,9 @@ pub use peer::ready::{Outbox, handle_raft_readies};
 pub use peer::{Peer, StepResult};
 pub use status::{Leadership, PeerProgress, Role, Status};
 pub use store::router::{GatheredProposals, RaftRouter};
-pub use store::{RegionThreads, StoreOptions, StoreThread, StoreTransport, fatal, refuse_to_serve};
+pub use store::{
+    RegionThreads, StoreOptions, StoreThread, StoreTransport, fatal, on_damage, refuse_to_serve,
+};
 pub use time::LogicalTime;
 pub use time::clock;
 pub use time::clocks::ClockApart;

@@ -230,12 +230,7 @@ impl Peer {
             members: Arc::clone(&self.members),
             clocks: self.clocks.seen().to_vec(),
             time_skew_ms: self.time.skew_ms(),
-            identity: self
-                .config
-                .identity
-                .get()
-                .filter(|it| it.is_final || it.is_original)
-                .map(|it| it.number),
+            identity: self.config.identity.settled(),
             foreign: self.foreign_members(),
         }
     }

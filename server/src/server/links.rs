@@ -66,13 +66,14 @@ impl LinkThread {
         router: &RaftRouter,
         identity: &Identity,
         links: &Arc<StoreLinks>,
+        former: BTreeSet<String>,
     ) -> anyhow::Result<()> {
         let handler = Arc::new(LinkHandler::new(shared, links, identity));
         let settings = shared.store.config.snapshot();
         let members = router.status().members;
         let addresses = AddressBook {
             configured: settings.cluster_peers.clone(),
-            former: former_addresses::update(&settings, identity.store, &members)?,
+            former,
         };
         let mut config = transport_config(&settings, identity, &members, &addresses)?;
         config.tls = Arc::clone(&shared.store.tls);

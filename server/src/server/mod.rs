@@ -5,47 +5,38 @@ mod links;
 mod open;
 mod regions;
 mod reload;
+mod start;
 mod stop;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::Path;
-
-use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
-use base::acl;
 use base::config::{Config, Settings};
-use base::insight::Insight;
 use base::os::logging::list;
+use base::os::supervisor;
 use base::os::tls::{self, Tls};
-use base::os::{open_files, supervisor};
-use machine::{Machine, PendingRequests};
 use node::client;
-use node::region::{Region, cold_expiry};
-use node::route::Regions;
+use node::region::cold_expiry;
 use node::services::registry::Registry;
 use node::services::{Shared, cache, events, settings, users};
-use node::store::stats::Stats;
-use node::store::{StopMode, Store};
-use ops::cluster::next_start::NextStart;
-use ops::cluster::{announce, bootstrap_guard, follow_root, identity, next_start, rejoin};
+use node::store::StopMode;
+use ops::cluster::identity::Identity;
+use ops::cluster::repair::{self, Repair};
+use ops::cluster::{announce, follow_root, former_addresses, next_start, record, rejoin, rivals};
 use ops::transfer::import::unfinished::{self, Left, Trigger};
 use ops::transfer::import::{self, ImportRequest};
-use ops::transfer::{backup, dump_file, replicaof};
+use ops::transfer::{backup, replicaof};
 use ops::{admin, sharding};
-use parking_lot::RwLock;
-use storage::dataset::FlushedRecords;
-use storage::ids::FIRST_REGION;
 use storage::level;
 use tokio::runtime::Runtime;
-use tokio::sync::watch;
 
 use crate::net::{IoThreads, Listeners};
 use links::LinkThread;
-use open::{Opener, first_dataset, open_dataset, open_engines, open_reserve, open_storage};
-use regions::RegionManager;
+use start::StartedNode;
 
 /// How a node has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,119 +52,69 @@ pub fn run(config: Config) -> anyhow::Result<ExitReason> {
     let config = Arc::new(config);
     let settings = config.snapshot();
     let tls = Arc::new(Tls::open(&settings.tls)?);
-    let mut listeners = Listeners::bind(&settings)?;
+    let listeners = Listeners::bind(&settings)?;
     let registry = registry(&settings)?;
-    let obsolete = FlushedRecords::default();
-    if next_start::clear(&settings.dir)? {
-        unfinished::forget(&settings.dir)?;
-    }
-    backup::restore::at_first_start(&settings, &registry, |progress| {
-        listeners.answer_probes(&progress)
-    })?;
-    let left = unfinished::check(&settings)?;
-    let reserve = open_reserve(&settings)?;
-    let insight = Arc::new(Insight::default());
-    let kv = open::KvEngines::new(&settings, &reserve, &insight);
-    let engines = open_engines(&settings, &obsolete, &kv)?;
-    next_start::run(&settings, &engines)?;
-    if let Some(next) = rejoin::reconsider(&settings, &tls, &engines)? {
-        if matches!(next, NextStart::Found) {
-            backup::restore::check_share(&settings)?;
-        }
-        next_start::note(&settings.dir, &next)?;
+    let is_cleared = next_start::clear(&settings.dir)?;
+    let answer_probes = |progress| listeners.answer_probes(&progress);
+    let attempt = repair::at_start(&settings, &tls, answer_probes)?;
+    if matches!(attempt, Repair::Done) {
         return Ok(ExitReason::Restart);
     }
-    let may_bootstrap = bootstrap_guard::check(&settings, &engines)?;
-    let identity = identity::establish(&settings, &tls, &engines)?;
-    if settings.import.is_empty() {
-        for notice in dump_file::not_loaded(&settings, identity.birth) {
-            tracing::warn!("{notice}");
+    match is_cleared {
+        true => unfinished::forget(&settings.dir)?,
+        false => backup::restore::at_first_start(&settings, &registry, answer_probes)?,
+    }
+    let left = unfinished::check(&settings)?;
+    repair::watch_for_damage(&settings);
+    match start::start(&config, tls, registry) {
+        Ok(Some(node)) => serve_until_stopped(node, listeners, left),
+        Ok(None) => Ok(ExitReason::Restart),
+        Err(error) => {
+            repair::after_failure(&settings, attempt, error).map(|()| ExitReason::Restart)
         }
     }
-    let storage = open_storage(FIRST_REGION, &engines, &settings)?;
-    let open = open_dataset(FIRST_REGION, &engines, &settings, &obsolete);
-    let pending_requests = PendingRequests::of(identity.store, identity::random_u64()?);
-    let dataset = first_dataset(&open, &settings, identity.is_vacant)?;
-    open::check_memory_only(&settings, &dataset)?;
-    hooks::set_counting(&settings);
-    let commands = registry.entries().iter().map(|entry| entry.profile);
-    let machine = Machine::new(Arc::new(RwLock::new(dataset)))
-        .recognising(pending_requests)
-        .with_insight(insight)
-        .with_users(acl::CommandDirectory::new(settings.users.clone(), commands))?;
-    let opener = Opener::start(&settings, identity.store, &engines.raft, reserve)?;
-    let threads = opener.start_peer(&settings, (storage, 0), &machine, open)?;
-    let runtime = current_thread_runtime()?;
-    let router = threads.router();
-    if !may_bootstrap {
-        router.bar_bootstrap(identity.store, true);
-    }
-    let store = Arc::new(Store {
-        id: identity.store,
-        cluster_id: identity.cluster_id,
-        birth: identity.birth,
-        run_id: identity::random_hex()?,
-        started: Instant::now(),
-        config: Arc::clone(&config),
-        cluster_enabled: settings.cluster_enabled,
-        databases: settings.databases,
-        tls,
-        time: Arc::clone(router.time()),
-        reserve: Arc::clone(&opener.reserve),
-        users: Arc::clone(machine.users()),
-        tracking: Arc::clone(machine.tracking()),
-        insight: Arc::clone(machine.insight()),
-        called: Arc::clone(machine.called()),
-        stats: Stats::new(registry.entries().len()),
-        pause: Default::default(),
-        active_expire: Arc::clone(&opener.active_expire),
-        read_leases: opener.read_leases.clone(),
-        stop: watch::Sender::new(StopMode::No),
-        background: runtime.handle().clone(),
-        transport: OnceLock::new(),
-        random: identity::random_u64()?.into(),
-    });
-    let regions = Regions::new(
-        &store,
-        Region::start(&store, router.clone(), machine, engines.clone()),
-    );
-    if identity.is_restarted && !identity.is_vacant {
-        regions.note_restart();
-    }
-    let shared = Arc::new(Shared::new(store, regions, registry, crate::COMMIT));
-    let (links, limits, priority, upgrade_hold) = (
-        Arc::clone(&opener.links),
-        opener.limits.clone(),
-        opener.priority.clone(),
-        opener.upgrade_hold.clone(),
-    );
-    let region_manager = RegionManager::open(&shared, opener, kv, engines)?;
-    hooks::install(&shared, limits, priority, upgrade_hold);
-    settings::adopt(&shared);
-    open_files::enforce_maxclients(&config);
+}
+
+/// Starts the threads for clients, for other nodes and for backups, and stops all threads at the end.
+fn serve_until_stopped(
+    node: StartedNode,
+    mut listeners: Listeners,
+    left: Left,
+) -> anyhow::Result<ExitReason> {
+    let StartedNode {
+        shared,
+        identity,
+        runtime,
+        threads,
+        region_manager,
+        links,
+    } = node;
+    let settings = shared.store.config.snapshot();
     let io_threads = IoThreads::start(&shared, settings.io_thread_count())?;
     let link_thread = LinkThread::start_for(&settings)?;
+    let members = threads.router().status().members;
+    let former = former_addresses::update(&settings, identity.store, &members)?;
     let backups = settings
         .backup
         .is_on()
-        .then(|| backup::start(&shared, identity.is_vacant))
+        .then(|| backup::start(&shared, identity.is_vacant, former.has_moved))
         .transpose()?;
     let end = runtime.block_on(async {
         begin_upkeep(&shared);
         tokio::spawn(region_manager.clone().follow_map(Arc::clone(&shared)));
         listeners.serve_http(&shared)?;
         if let Some(thread) = &link_thread {
-            thread.connect(&shared, router, &identity, &links).await?;
+            thread
+                .connect(
+                    &shared,
+                    threads.router(),
+                    &identity,
+                    &links,
+                    former.addresses,
+                )
+                .await?;
         }
-        serve(
-            &shared,
-            &settings,
-            identity.is_vacant,
-            &io_threads,
-            listeners,
-            left,
-        )
-        .await
+        serve(&shared, &settings, &identity, &io_threads, listeners, left).await
     })?;
     tracing::info!("stopping");
     // Replies that clients still wait for may need the links.
@@ -212,6 +153,7 @@ fn current_thread_runtime() -> std::io::Result<Runtime> {
 /// Starts the tasks of the main thread that go on while the node stops.
 fn begin_upkeep(shared: &Arc<Shared>) {
     tokio::spawn(reload::at_hangup(Arc::clone(shared)));
+    tokio::spawn(repair::report_damaged_data(Arc::clone(shared)));
     tokio::spawn(events::serve(Arc::clone(shared)));
     tokio::spawn(shared.regions.clone().coordinate());
     tokio::spawn(settings::follow(Arc::clone(shared)));
@@ -224,7 +166,7 @@ fn begin_upkeep(shared: &Arc<Shared>) {
 async fn serve(
     shared: &Arc<Shared>,
     settings: &Settings,
-    is_vacant: bool,
+    identity: &Identity,
     io_threads: &IoThreads,
     listeners: Listeners,
     left: Left,
@@ -248,7 +190,7 @@ async fn serve(
     seeding.spawn_local(users::seed(Arc::clone(shared)));
     seeding.spawn_local(admin::raft::shard::at_bootstrap(
         Arc::clone(shared),
-        is_vacant,
+        identity.is_vacant,
     ));
     let how = tokio::select! {
         accepted = accept => return accepted.map(|()| ExitReason::Stopped),
@@ -260,7 +202,9 @@ async fn serve(
         never = cache::keep_room(shared) => match never {},
         never = follow_root::run(shared) => match never {},
         never = announce::keep_address(shared) => match never {},
-        never = rejoin::when_removed(shared, is_vacant) => match never {},
+        never = rejoin::when_removed(shared, identity.is_vacant) => match never {},
+        never = record::keep_current(shared) => match never {},
+        never = rivals::run(shared, identity) => match never {},
         never = tls::keep_current(&shared.store.tls, &shared.store.config) => match never {},
         how = stop::until_requested(shared) => how?,
     };

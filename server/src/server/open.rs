@@ -13,12 +13,14 @@ use base::os::folders;
 use base::os::{open_files, privacy};
 use machine::Machine;
 use node::services::cache;
-use ops::cluster::{directory, identity};
+use ops::cluster::directory::{self, Contents};
+use ops::cluster::identity;
 use raftstore::{
     LogPin, OpenDataset, PeerConfig, ReadLeases, RegionThreads, SharedIdentity, SharedLimits,
     SharedPriority, StoreOptions, StoreThread, UpgradeHold, boot,
 };
 use storage::dataset::{Dataset, DatasetOptions, FlushedRecords};
+use storage::dirs;
 use storage::engine::lsm::{LsmEngine, LsmOptions, SharedCache};
 use storage::engine::reserve::Reserve;
 use storage::engine::{Durability, Engine, Engines};
@@ -61,12 +63,18 @@ fn part_of_memory(settings: &Settings, bytes: u64, parts: u64) -> u64 {
 /// Creates the data directory if needed, and reserves disk space there.
 pub(super) fn open_reserve(settings: &Settings) -> anyhow::Result<Arc<Reserve>> {
     let dir = &settings.dir;
-    privacy::make_directories(settings)
-        .with_context(|| format!("cannot create the data directory {}", dir.display()))?;
+    dirs::make(dir).with_context(|| cannot_create(settings))?;
     let reserve = Reserve::open(dir);
     Ok(Arc::new(reserve.with_context(|| {
         format!("cannot reserve disk space in {}", dir.display())
     })?))
+}
+
+fn cannot_create(settings: &Settings) -> String {
+    format!(
+        "cannot create the data directory {}",
+        settings.dir.display()
+    )
 }
 
 /// What the kv engines of all Regions share.
@@ -81,6 +89,7 @@ pub(super) struct KvEngines {
 /// Opens the Root's engines. No engine is created or changed if the data directory is incomplete.
 pub(super) fn open_engines(
     settings: &Settings,
+    contents: Contents,
     obsolete: &FlushedRecords,
     kv: &KvEngines,
 ) -> anyhow::Result<Engines> {
@@ -92,24 +101,20 @@ pub(super) fn open_engines(
         before_rest: allocator::collect_own,
         ..LsmOptions::raft()
     };
-    let open_raft = || open_engine(&directory::of_log(settings), raft);
+    let open_raft = || open_engine(&directory::of_log(settings), raft.clone());
     let open_kv = || kv.open(settings, FIRST_REGION, 1, obsolete);
-    let contents = directory::verify(settings)?;
-    if contents.has_log {
-        let raft = open_raft()?;
+    let raft = contents.has_log.then(open_raft).transpose()?;
+    let mut data = None;
+    if let Some(raft) = &raft {
         directory::check_data(settings, contents, raft.as_ref())?;
-        Ok(Engines {
-            kv: open_kv()?,
-            raft,
-        })
-    } else {
-        let kv = open_kv()?;
-        directory::check_without_log(settings, kv.as_ref())?;
-        Ok(Engines {
-            kv,
-            raft: open_raft()?,
-        })
+    } else if contents.has_data {
+        directory::check_without_log(settings, data.insert(open_kv()?).as_ref())?;
     }
+    privacy::make_directories(settings).with_context(|| cannot_create(settings))?;
+    Ok(Engines {
+        kv: data.map_or_else(open_kv, Ok)?,
+        raft: raft.map_or_else(open_raft, Ok)?,
+    })
 }
 
 fn open_engine(path: &Path, options: LsmOptions) -> anyhow::Result<Arc<dyn Engine>> {
@@ -236,7 +241,7 @@ pub(super) struct Opener {
     pub(super) priority: SharedPriority,
     pub(super) read_leases: ReadLeases,
     pub(super) upgrade_hold: UpgradeHold,
-    identity: SharedIdentity,
+    pub(super) identity: SharedIdentity,
     pub(super) reserve: Arc<Reserve>,
 }
 

@@ -69,6 +69,7 @@ pub(crate) enum LinkPurpose {
     Raft = 1,
     Forward = 2,
     Snapshot = 3,
+    Meeting = 4,
 }
 
 impl LinkPurpose {
@@ -77,6 +78,7 @@ impl LinkPurpose {
             1 => Some(Self::Raft),
             2 => Some(Self::Forward),
             3 => Some(Self::Snapshot),
+            4 => Some(Self::Meeting),
             _ => None,
         }
     }
@@ -87,6 +89,7 @@ impl LinkPurpose {
             Self::Raft => "raft",
             Self::Forward => "forward",
             Self::Snapshot => "snapshot",
+            Self::Meeting => "meeting",
         }
     }
 }

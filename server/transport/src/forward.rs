@@ -235,11 +235,12 @@ impl ForwardLink {
     }
 
     /// Encodes queued requests, up to the size of one write and the limit of requests in flight.
-    fn fill(&self, flights: &mut Flights, connection: &mut Connection) {
+    fn fill(&self, context: &TransportContext, flights: &mut Flights, connection: &mut Connection) {
+        let cluster_identity = context.handler.cluster_identity().unwrap_or(0);
         while connection.out.remaining() < BATCH_BYTES
             && flights.by_id.len().saturating_sub(flights.waiting) < self.options.forward_in_flight
         {
-            let queued = {
+            let mut queued = {
                 let mut queue = self.queue.lock();
                 let Some(queued) = queue.requests.pop_front() else {
                     return;
@@ -251,6 +252,7 @@ impl ForwardLink {
                 continue;
             }
             flights.last_id += 1;
+            queued.request.cluster_identity = cluster_identity;
             push_request(&mut connection.out, flights.last_id, queued.request);
             let flight = InFlight {
                 reply: queued.reply,
@@ -278,11 +280,12 @@ impl ForwardLink {
 
     async fn run(
         &self,
+        context: &TransportContext,
         flights: &mut Flights,
         connection: &mut Connection,
     ) -> Result<(), LinkError> {
         loop {
-            self.fill(flights, connection);
+            self.fill(context, flights, connection);
             match connection.step(&self.wake, true).await? {
                 IoEvent::Read => {
                     self.is_silent.store(false, Ordering::Relaxed);
@@ -320,7 +323,7 @@ impl LinkDriver for ForwardLink {
         self.queue.lock().is_down = false;
         let mut flights = Flights::default();
         let end = tokio::select! {
-            end = self.run(&mut flights, connection) => end,
+            end = self.run(context, &mut flights, connection) => end,
             () = context.closing() => Err(LinkError::Shutdown),
         };
         self.is_silent.store(false, Ordering::Relaxed);

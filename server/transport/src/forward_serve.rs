@@ -206,11 +206,19 @@ impl Serving<'_> {
             kept: false,
         };
         let handler = &self.context.handler;
+        let is_foreign = |theirs: u64| {
+            theirs != 0 && handler.cluster_identity().is_some_and(|own| own != theirs)
+        };
         match request {
+            Some(request) if is_foreign(request.cluster_identity) => {
+                promise.keep(Err(ForwardError::NotLeader { leader: None }))
+            }
             Some(request) if self.connection.is_late() && !handler.takes_late(&request) => {
                 promise.keep(Err(ForwardError::Busy))
             }
-            Some(request) => {
+            Some(mut request) => {
+                // It must not enter the log.
+                request.cluster_identity = 0;
                 let room = LinkRoom(Arc::clone(&self.answers));
                 handler.forwarded(request, room, Box::new(|result| promise.keep(result)));
             }

@@ -37,6 +37,8 @@ pub(crate) enum FrameKind {
     Welcome = 0xA4,
     /// Acceptor: the reason for a refusal. The connection ends.
     Refused = 0xA5,
+    /// Both sides of a meeting: a `ClusterStanding`.
+    Standing = 0xA6,
     /// Dialer: a liveness check.
     Ping = 0xB1,
     /// Acceptor: the answer to a ping. It is also sent unasked while the acceptor is too busy to read.
@@ -65,6 +67,7 @@ impl FrameKind {
             0xA3 => Self::Proof,
             0xA4 => Self::Welcome,
             0xA5 => Self::Refused,
+            0xA6 => Self::Standing,
             0xB1 => Self::Ping,
             0xB2 => Self::Pong,
             0xC1 => Self::Raft,
@@ -84,6 +87,7 @@ impl FrameKind {
             Self::Ping | Self::Pong => 0,
             Self::SnapshotResume => 8,
             Self::Hello => crate::auth::HELLO_BYTES,
+            Self::Standing => crate::meeting::STANDING_BYTES,
             Self::Challenge | Self::Proof | Self::Welcome => 32,
             Self::Refused | Self::SnapshotEnd => 256,
             Self::SnapshotBegin | Self::SnapshotChunk => 1024 * 1024,

@@ -158,6 +158,11 @@ impl HandshakeError {
         }
     }
 
+    /// Whether a node has answered, and has rejected this one.
+    pub(crate) fn is_rejection(&self) -> bool {
+        matches!(self, Self::RefusedByPeer { .. } | Self::Established { .. })
+    }
+
     /// Whether the other side requires TLS.
     pub(crate) fn is_for_tls(&self) -> bool {
         matches!(self, Self::RefusedByPeer { code, .. } if *code == AuthRefusal::Plain.code())
@@ -169,7 +174,8 @@ impl HandshakeError {
     }
 }
 
-async fn write_frame<S: HandshakeIo>(
+/// Writes a frame of up to 256 bytes.
+pub(crate) async fn write_frame<S: HandshakeIo>(
     stream: &mut S,
     kind: FrameKind,
     payload: &[u8],
@@ -184,7 +190,7 @@ async fn write_frame<S: HandshakeIo>(
 }
 
 /// Reads a frame of exactly `N` bytes, or the refusal that may come in its place.
-async fn read_frame<S: HandshakeIo, const N: usize>(
+pub(crate) async fn read_frame<S: HandshakeIo, const N: usize>(
     stream: &mut S,
     kind: FrameKind,
 ) -> Result<[u8; N], HandshakeError> {
@@ -311,8 +317,9 @@ async fn accept_unbounded<S: HandshakeIo>(
     if !may_be_plain {
         return Err(HandshakeError::Refused(AuthRefusal::Plain));
     }
-    let is_mistaken = hello.cluster_id != identity.cluster_id;
-    if !is_mistaken {
+    let is_meeting = hello.purpose == LinkPurpose::Meeting;
+    let is_mistaken = !is_meeting && hello.cluster_id != identity.cluster_id;
+    if !is_meeting && !is_mistaken {
         check(&hello, identity, directory).map_err(HandshakeError::Refused)?;
     }
     let acceptor_nonce = identity.nonce()?;
@@ -343,7 +350,7 @@ async fn accept_unbounded<S: HandshakeIo>(
     }
     let store = hello.from;
     let process = ProcessId::of(&hello.nonce);
-    if let Some(process) = process
+    if let Some(process) = process.filter(|_| !is_meeting)
         && let Some(address) = directory.twin_of(store, process, sign_of_life).await
     {
         let proof = auth::prove(secret, AuthRole::Witness, &bytes, &acceptor_nonce);

@@ -11,6 +11,7 @@
 //! | raft | one per peer, kept open | Raft messages, in order | pongs | the message is dropped; [`Handler::unreachable`] |
 //! | forward | one per peer, kept open | requests with an ID | responses, in any order | [`ForwardError::NotSent`] |
 //! | snapshot | one per snapshot, reopened after a failure | the MsgSnapshot, then rate-limited chunks | the position to resume from; one acknowledgement | [`Handler::snapshot_sent`] with false |
+//! | meeting | one per [`Transport::meet`] | a [`ClusterStanding`] | a [`ClusterStanding`] | `None` |
 //!
 //! If a connection is idle, the store thread writes a small message to it directly (`shortcut`). Every other message is queued and wakes
 //! the connection's task, which writes all queued messages with one system call. The task that reads an incoming message passes it to the
@@ -25,6 +26,7 @@
 //! | A1 hello | `TINYKV`, version, purpose, cluster ID, both node IDs, nonce | exactly 73 bytes | nothing is allocated before authentication |
 //! | A2 challenge, A3 proof, A4 welcome | nonce, HMAC, HMAC | exactly 32 bytes | nothing is allocated before authentication |
 //! | A5 refused | code, advice (to a duplicate process: code, HMAC, address of the first process; from an established cluster: code, advice, HMAC) | 256 bytes | the text is for one log line |
+//! | A6 standing | cluster ID, identity, expected member, whether there is a leader | exactly 33 bytes | |
 //! | B1 ping, B2 pong | none | 0 | |
 //! | C1 raft | `RaftMessage` | 1 GiB | an entry may contain a batch of values of up to 512 MB |
 //! | D1 request | ID, `Request` | 1 GiB | as for C1 |
@@ -47,6 +49,8 @@
 //!    [`Handler::mistaken`]. The proof shows that this misconfiguration is real. A member of an established cluster signs that
 //!    rejection, so that an empty dialer learns of the cluster ([`DialAnswer`]). Otherwise the acceptor proves the secret in the same way,
 //!    with its own role.
+//!
+//! For a meeting, the acceptor checks only the version and the secret.
 //!
 //! During secret rotation, a node knows several secrets ([`Transport::set_secrets`]). As an acceptor, it accepts any of them, and responds
 //! with the one that the dialer used. As a dialer, it tries the next secret each time it is rejected.
@@ -85,6 +89,8 @@
 //! `NotSent` is returned only if the last byte of the frame has not reached the kernel: the queue was full, there was no connection, or the
 //! connection failed first. The overall timeout has the resolution of the ping interval.
 //!
+//! Each request carries [`Handler::cluster_identity`]. A node with another identity does not run it, and answers that it is not the leader.
+//!
 //! A node without peers opens no connections. If it also has no secret, it starts no listener and no task.
 
 mod auth;
@@ -99,6 +105,7 @@ mod handshake;
 pub mod joining;
 mod link;
 mod listener;
+mod meeting;
 mod options;
 mod outbox;
 mod progress;
@@ -123,11 +130,12 @@ use storage::proto::command::{RaftMessage, Request, SnapshotArrival};
 use storage::snapshot::{ReceivedSnapshot, SnapshotSource};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 pub use auth::{ProcessId, Rejection};
 pub use forward::{ForwardError, ForwardResult};
 pub use forward_serve::LinkRoom;
+pub use meeting::ClusterStanding;
 pub use options::{StartError, TransportConfig, TransportOptions};
 pub use progress::SnapshotProgress;
 
@@ -208,6 +216,14 @@ pub trait Handler: Send + Sync + 'static {
     fn has_recovered_from(&self, _cluster_id: &[u8; 16]) -> bool {
         false
     }
+    /// The settled identity of this node's cluster, if it has one.
+    fn cluster_identity(&self) -> Option<u64> {
+        None
+    }
+    /// Node `from`, which may belong to any cluster, has called [`Transport::meet`]. Returns this node's answer.
+    fn on_meeting(&self, _from: StoreId, _theirs: ClusterStanding) -> ClusterStanding {
+        ClusterStanding::default()
+    }
     /// An attempt to open the raft link to `store` has ended.
     fn on_dial(&self, _store: StoreId, _answer: DialAnswer) {}
     /// A node of another cluster, which knows the secret, mistakes this node for a member of that cluster.
@@ -225,6 +241,8 @@ pub struct LinkStatus {
     pub address: String,
     /// Whether this node's raft link to it is up.
     pub connected: bool,
+    /// Whether the last dial has reached a node that has rejected it.
+    pub is_rejected: bool,
     /// How often dialing it succeeded since this process started.
     pub dials_ok: u64,
     /// How often dialing it failed.
@@ -409,6 +427,14 @@ impl Transport {
         links.forward.forward_waiting(request).await
     }
 
+    /// Exchanges standings with the node at the address of `store`, whichever cluster it belongs to. `None` if that fails.
+    pub async fn meet(&self, store: StoreId, own: ClusterStanding) -> Option<ClusterStanding> {
+        let remote = self.links_to(store)?.remote;
+        let met = meeting::request(&self.context, &remote, own).await;
+        met.inspect_err(|error| debug!("a meeting with node {store} has failed: {error}"))
+            .ok()
+    }
+
     /// All nodes to which this one has a link, or is dialing one.
     pub fn others(&self) -> SmallVec<[StoreId; 4]> {
         let links = self.context.directory.all();
@@ -438,6 +464,7 @@ impl Transport {
                 store: links.remote.store,
                 address: links.remote.address(),
                 connected: links.remote.connected.load(Ordering::Relaxed),
+                is_rejected: dials.is_rejected,
                 dials_ok: dials.oks,
                 dials_failed: dials.errors,
                 last_dial_ok: dials.last_ok.map(|at| at.elapsed()),

@@ -15,7 +15,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Duration, Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
-use crate::auth::{AuthRole, LinkPurpose, Rejection};
+use crate::auth::{AuthRole, LinkPurpose, ProcessId, Rejection};
 use crate::connection::{Connection, LinkError};
 use crate::counters;
 use crate::directory::LinkDirectory;
@@ -121,6 +121,8 @@ pub(crate) struct Dials {
     pub(crate) errors: u64,
     /// When the last one succeeded.
     pub(crate) last_ok: Option<Instant>,
+    /// The last one has reached a node, which has rejected it.
+    pub(crate) is_rejected: bool,
 }
 
 impl Dials {
@@ -301,12 +303,13 @@ pub(crate) async fn dial(
     dialed
 }
 
-async fn dial_at(
+/// Connects to `address` and authenticates. Also returns the process that has answered, if it identifies itself.
+pub(crate) async fn open(
     context: &TransportContext,
     remote: &RemoteNode,
     address: &str,
     purpose: LinkPurpose,
-) -> Result<Connection, DialError> {
+) -> Result<(LinkSocket, Option<ProcessId>), DialError> {
     let limit = context.options.connect_timeout;
     let stream = timeout(limit, connect(address))
         .await
@@ -326,8 +329,8 @@ async fn dial_at(
         purpose,
     );
     let greeted = timeout(context.options.handshake_timeout, greeted).await;
-    let process = match greeted.unwrap_or(Err(HandshakeError::TimedOut)) {
-        Ok(process) => process,
+    match greeted.unwrap_or(Err(HandshakeError::TimedOut)) {
+        Ok(process) => Ok((socket, process)),
         Err(error) => {
             if error.is_for_tls() {
                 remote.wants_tls.store(true, Ordering::Relaxed);
@@ -335,9 +338,18 @@ async fn dial_at(
             if error.is_for_secret() {
                 refused.fetch_add(1, Ordering::Relaxed);
             }
-            return Err(error.into());
+            Err(error.into())
         }
-    };
+    }
+}
+
+async fn dial_at(
+    context: &TransportContext,
+    remote: &RemoteNode,
+    address: &str,
+    purpose: LinkPurpose,
+) -> Result<Connection, DialError> {
+    let (socket, process) = open(context, remote, address, purpose).await?;
     counters::connects(remote.store, purpose).increment(1);
     let connection = Connection::new(
         socket,
@@ -351,7 +363,7 @@ async fn dial_at(
             address.clone_into(&mut remote.reached_at.lock());
             connection.with_pulse(Arc::clone(&remote.pulse), process)
         }
-        LinkPurpose::Forward | LinkPurpose::Snapshot => connection,
+        _ => connection,
     })
 }
 
@@ -431,6 +443,8 @@ pub(crate) async fn keep<D: LinkDriver>(
                 Err(DialError::Handshake(error)) => error.answer(),
                 _ => DialAnswer::Other,
             };
+            remote.dials.lock().is_rejected =
+                matches!(&attempt, Err(DialError::Handshake(error)) if error.is_rejection());
             // A copy of the node may have announced another address. Its recovery must not stop the original's cluster.
             if is_known_address || answer != DialAnswer::Established(Rejection::Recovered) {
                 context.handler.on_dial(remote.store, answer);

@@ -20,6 +20,7 @@ use crate::auth::{AuthRole, LinkPurpose};
 use crate::connection::{Connection, LinkError};
 use crate::handshake::{self, Dialer, HandshakeError};
 use crate::link::{FINISH_LIMIT, TransportContext};
+use crate::meeting;
 use crate::socket::LinkSocket;
 use crate::{LinkEvent, counters, forward_serve, raft_link, snapshot_receive};
 
@@ -113,6 +114,11 @@ impl Gate {
             return;
         }
         match greeted {
+            Ok((stream, caller)) if caller.purpose == LinkPurpose::Meeting => {
+                if let Err(error) = meeting::serve(context, stream, caller.store).await {
+                    debug!("a meeting with {address} has failed: {error}");
+                }
+            }
             Ok((stream, caller)) => {
                 let (peer, purpose) = (caller.store, caller.purpose);
                 // Without TCP_NODELAY messages are only late, so a failure is not fatal.
@@ -228,6 +234,7 @@ impl Gate {
             LinkPurpose::Raft => raft_link::serve(&self.context, connection).await,
             LinkPurpose::Forward => forward_serve::serve(&self.context, connection).await,
             LinkPurpose::Snapshot => snapshot_receive::serve(&self.context, connection).await,
+            LinkPurpose::Meeting => unreachable!("a meeting ends before it becomes a link"),
         }
     }
 }

@@ -6,7 +6,7 @@
 //! - The boot of the machine in which entries were written without a sync (`unsynced_boot`). A log that is opened in another boot may have
 //!   lost its end. The mark is durable before the first such entry. It is cleared when a process shuts down cleanly or syncs each entry.
 //! - That entries may be missing (`forgotten_term`), but none of a later term. The mark stays until the caller knows that the log is
-//!   complete.
+//!   complete. `is_damaged` adds that the entries were lost although no power failure explains it.
 //!
 //! The module `lost_tail` of the server's `raftstore` explains the effect on votes.
 
@@ -40,6 +40,7 @@ impl Boot {
 pub(super) struct Marks {
     pub(super) unsynced_boot: u64,
     pub(super) forgotten_term: u64,
+    pub(super) is_damaged: bool,
 }
 
 impl Marks {
@@ -47,6 +48,7 @@ impl Marks {
         Self {
             unsynced_boot: state.unsynced_boot,
             forgotten_term: state.forgotten_term,
+            is_damaged: state.is_damaged,
         }
     }
 
@@ -63,9 +65,10 @@ impl Marks {
                 Durability::Buffered => boot.0,
             },
             forgotten_term: match self.indicate_a_loss(boot) {
-                true => term.get(),
+                true => term.get().max(self.forgotten_term),
                 false => self.forgotten_term,
             },
+            is_damaged: self.is_damaged,
         }
     }
 }
@@ -76,15 +79,33 @@ impl PeerStorage {
         Some(Term(self.marks.forgotten_term)).filter(|term| *term != Term(0))
     }
 
-    /// Records that entries are known to be missing.
-    pub fn forget(&mut self) {
-        self.marks.forgotten_term = self.hard_state.term;
+    /// Whether the missing entries were lost by damage, and not by a power failure.
+    pub fn is_damaged(&self) -> bool {
+        self.marks.is_damaged
+    }
+
+    /// Records that entries up to this term are known to be missing, although no power failure explains it. See [`Self::save_damage`].
+    pub fn note_damage(&mut self, term: Term) {
+        self.marks.forgotten_term = term.get();
+        self.marks.is_damaged = true;
         self.is_marked = false;
+    }
+
+    /// Makes [`Self::note_damage`] durable, unless a write has done that. After a restart, no leader may be there to reveal the damage.
+    pub fn save_damage(&mut self) -> Result<()> {
+        if self.marks.is_damaged && !self.is_marked {
+            let mut batch = WriteBatch::new();
+            self.put_local_state(&self.hard_state, &mut batch);
+            self.engines.raft.write(batch, Durability::Synced)?;
+            self.is_marked = true;
+        }
+        Ok(())
     }
 
     /// Records that the log is complete again. This becomes durable with the next write; a restart before that still finds the mark.
     pub fn close_gap(&mut self) {
         self.marks.forgotten_term = 0;
+        self.marks.is_damaged = false;
     }
 
     /// Call it at a clean shutdown. Makes everything durable, including the newest commit index, so that the next process can apply the

@@ -55,6 +55,7 @@ use raft::eraftpb::{ConfState, HardState};
 
 use crate::engine::{Durability, Engine, Engines};
 use crate::ids::{LogIndex, RegionId, Term};
+use crate::level::Level;
 use crate::proto::store::{BootstrapState, PeerState, RaftLocalState, Region, RegionLocalState};
 use crate::snapshot::ReceivedSnapshot;
 use crate::sum::SumShare;
@@ -109,6 +110,8 @@ pub struct PeerStorage {
     truncated_term: Term,
     checkpoint_index: LogIndex,
     applied_index: LogIndex,
+    /// The level in force at the checkpoint that was opened.
+    opened_level: Level,
     last_index: LogIndex,
     last_term: Term,
     /// The greatest index that the engine may hold; above `last_index` until a stale tail is deleted.
@@ -206,6 +209,11 @@ impl PeerStorage {
     /// The newest index that the apply worker reported.
     pub fn applied_index(&self) -> LogIndex {
         self.applied_index
+    }
+
+    /// The level that was in force at the checkpoint that this storage was opened with.
+    pub fn opened_level(&self) -> Level {
+        self.opened_level
     }
 
     /// The index of the newest durable checkpoint: replay begins after it.
@@ -340,6 +348,7 @@ fn encode_local_state(
         truncated_term: truncated.1.get(),
         unsynced_boot: marks.unsynced_boot,
         forgotten_term: marks.forgotten_term,
+        is_damaged: marks.is_damaged,
     }
     .encode_to_vec()
 }

@@ -14,6 +14,7 @@ use super::{PeerStorage, PeerStorageOptions, encode_local_state, forget_log, rea
 use crate::engine::{Durability, Engines, WriteBatch};
 use crate::error::ADVICE;
 use crate::ids::{LogIndex, RegionId, Term};
+use crate::level::Level;
 use crate::proto::store::{PeerState, RaftApplyState, RaftLocalState, Region, RegionLocalState};
 use crate::snapshot::{self, ReceivedSnapshot};
 use crate::{Error, Result, keys};
@@ -64,6 +65,7 @@ impl PeerStorage {
             truncated_term: Term(state.truncated_term),
             checkpoint_index: checkpoint.0,
             applied_index: checkpoint.0,
+            opened_level: Level(apply_state.level),
             last_index: LogIndex(state.last_index),
             last_term: Term(state.last_term),
             stored_last_index: LogIndex(state.last_index),

@@ -78,7 +78,7 @@ pub struct Cut {
     pub previous_ms: u64,
 }
 /// The series below the backup-url that a cluster knows: see ops::transfer::backup::lineage. Names are ascending.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Lineage {
     /// written by this cluster
     #[prost(string, repeated, tag = "1")]
@@ -86,6 +86,28 @@ pub struct Lineage {
     /// already there when this cluster started empty
     #[prost(string, repeated, tag = "2")]
     pub found: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// rises at each change. Odd: a copy of this cluster may write or need the series
+    #[prost(btree_map = "string, uint32", tag = "3")]
+    pub disputes: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+}
+/// Who writes a series: see ops::transfer::backup::claim.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Claim {
+    /// of the Root's leader
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    /// its run id; empty once it has stopped
+    #[prost(string, tag = "2")]
+    pub writer: ::prost::alloc::string::String,
+    /// nothing is deleted before this Unix time
+    #[prost(uint64, tag = "3")]
+    pub prune_from_ms: u64,
+    /// if not 0, two clusters have written the series. It can be restored only up to this Unix time
+    #[prost(uint64, tag = "4")]
+    pub ended_ms: u64,
 }
 /// A RaftCmdRequest without its requests.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -215,6 +215,9 @@ pub struct Request {
     /// the leader proposes nothing for this time; 0 resumes. Never in the log
     #[prost(uint32, optional, tag = "70")]
     pub stop_ms: ::core::option::Option<u32>,
+    /// only between two nodes: the sender's settled identity, or 0
+    #[prost(fixed64, tag = "100")]
+    pub cluster_identity: u64,
     /// for the coordinator, which runs it in a batch; never in the log
     #[prost(bool, tag = "90")]
     pub crosses_regions: bool,

@@ -46,15 +46,12 @@ pub struct BootstrapState {
 /// Tells two clusters with the same cluster id apart. See raftstore::membership::identity.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterIdentity {
-    /// drawn at random; never 0
+    /// the time at which it was picked, then random bits; never 0
     #[prost(fixed64, tag = "1")]
     pub number: u64,
-    /// all members have it
+    /// every later leader has it
     #[prost(bool, tag = "2")]
-    pub is_final: bool,
-    /// the leader of the cluster's first committed entry had it
-    #[prost(bool, tag = "3")]
-    pub is_original: bool,
+    pub is_settled: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegionEpoch {
@@ -154,6 +151,9 @@ pub struct RaftLocalState {
     /// entries acknowledged in this term or an earlier one may be missing; 0: none
     #[prost(uint64, tag = "7")]
     pub forgotten_term: u64,
+    /// they were lost although they were synced, for example because the disk was rolled back
+    #[prost(bool, tag = "8")]
+    pub is_damaged: bool,
 }
 /// In the kv engine, in the same ingestion as the records that it describes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -109,7 +109,8 @@ fn compaction_does_not_persist_the_index_of_a_refused_entry() {
 #[test]
 fn compaction_does_not_persist_that_the_log_is_complete_again() {
     let mut node = with_entries(3);
-    node.store_mut().forget();
+    let term = node.store_mut().last_term();
+    node.store_mut().note_damage(term);
     node.put("marked", "value");
     node.checkpoint();
     node.propose("refused", "value");

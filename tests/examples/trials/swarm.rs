@@ -31,6 +31,9 @@ pub(crate) struct Options {
     /// Runs with `memory-only yes`.
     #[arg(long, conflicts_with_all = ["sharded", "placed", "stopping_clocks"])]
     memory_only: bool,
+    /// Rolls disks back, and starts second clusters on empty disks.
+    #[arg(long, conflicts_with_all = ["sharded", "placed", "stopping_clocks", "memory_only"])]
+    accidents: bool,
 }
 
 pub(crate) fn run(options: Options) {
@@ -42,6 +45,7 @@ pub(crate) fn run(options: Options) {
         placed,
         stopping_clocks,
         memory_only,
+        accidents,
     } = options;
     if placed {
         return run_sharded(sharded::swarm::run_placed, first..first + count, trace);
@@ -52,6 +56,7 @@ pub(crate) fn run(options: Options) {
     let run = |seed| match stopping_clocks {
         true => swarm::run_with_stopping_clocks(seed, false),
         false if memory_only => swarm::run_memory_only(seed, Sabotage::None),
+        false if accidents => swarm::run_accidents(seed, Sabotage::None),
         false => swarm::run(seed, Sabotage::None),
     };
     if let Some(seed) = trace {

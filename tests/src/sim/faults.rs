@@ -45,13 +45,6 @@ impl World {
             .replace_disk(&mut self.rng);
     }
 
-    /// Restarts these nodes with empty disks, so that they bootstrap a new cluster. The checks forget the entries of the old one.
-    pub fn start_over(&mut self, stores: &[u64]) {
-        stores.iter().for_each(|store| self.wipe(*store));
-        self.committed.clear();
-        stores.iter().for_each(|store| self.restart(*store));
-    }
-
     /// Why this node has stopped itself, if it has: it has learnt that its data is lost.
     pub fn refusal(&self, store: u64) -> Option<&str> {
         self.nodes[&StoreId(store)].refusal.as_deref()

@@ -21,6 +21,7 @@
 pub mod linearizable;
 mod members;
 
+mod accidents;
 mod accounts;
 mod client;
 mod clocks;
@@ -40,6 +41,7 @@ pub mod trace;
 mod watching;
 mod world;
 
+pub use accidents::DiskImage;
 pub use client::{Client, Outcome};
 pub use sabotage::Sabotage;
 pub use watching::WatchReply;

@@ -30,6 +30,7 @@ use storage::proto::store::StoreIdent;
 use storage::snapshot::SnapshotSource;
 use storage::types::Limits;
 
+use super::accidents::DiskImage;
 use super::client::Outcome;
 use super::power::End;
 use super::sabotage::{Disk, Fuse, Sabotage, is_record_of_key};
@@ -230,6 +231,8 @@ pub(super) struct Node {
     pub(super) is_wrong: bool,
     /// The node has lost its disk once, and must be replaced.
     pub(super) is_lost: bool,
+    /// The node belongs to a second cluster.
+    pub(super) is_foreign: bool,
     /// Why it has stopped for good, if it has: its disk was lost.
     pub(super) refusal: Option<String>,
     /// Identifies the node's current disk.
@@ -274,6 +277,7 @@ impl Node {
             disk_ns: 100_000,
             is_wrong: false,
             is_lost: false,
+            is_foreign: false,
             refusal: None,
             birth: rng.random(),
             fuse: Fuse::default(),
@@ -475,6 +479,32 @@ impl Node {
         self.raft = MemoryEngine::new();
         self.birth = rng.random();
         self.is_lost = true;
+    }
+
+    /// A copy of what is synced on the disk.
+    pub(super) fn copy_disk(&mut self) -> DiskImage {
+        // A power cut ends the use of an engine, so the node gets a copy too.
+        let copy = |engine: &mut Arc<MemoryEngine>| {
+            let image = engine.power_cut(None);
+            *engine = engine.power_cut(None);
+            image
+        };
+        DiskImage {
+            kv: self
+                .kv
+                .iter_mut()
+                .map(|(region, engine)| (*region, copy(engine)))
+                .collect(),
+            raft: copy(&mut self.raft),
+            birth: self.birth,
+        }
+    }
+
+    /// Replaces the disk with a copy from the first cluster.
+    pub(super) fn insert_disk(&mut self, image: DiskImage) {
+        assert!(self.running.is_none(), "{} runs", self.store);
+        (self.kv, self.raft, self.birth) = (image.kv, image.raft, image.birth);
+        (self.is_lost, self.is_foreign, self.refusal) = (false, false, None);
     }
 
     pub(super) fn applied(&self) -> LogIndex {

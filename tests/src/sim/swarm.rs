@@ -1,10 +1,13 @@
 //! Random load and random faults from one seed.
 
+use std::collections::BTreeMap;
+
 use rand::Rng;
 use storage::engine::Durability;
 use storage::level::{self, Level};
 use storage::proto::command::MemberAction;
 
+use super::accidents::DiskImage;
 use super::accounts::ACCOUNTS;
 use super::client::{Client, Outcome};
 use super::network::NetworkFaults;
@@ -80,6 +83,15 @@ fn may_fail(world: &World, store: u64) -> bool {
         || world.nodes.values().filter(is_safe).count() > world.nodes.len() / 2
 }
 
+/// One run in which disks are rolled back, and in which a majority bootstraps a second cluster on empty disks.
+pub fn run_accidents(seed: u64, sabotage: Sabotage) -> Summary {
+    run_with(Options {
+        sabotage,
+        has_accidents: true,
+        ..Options::new(seed)
+    })
+}
+
 /// One run that begins with an older version. Each node that starts again is upgraded.
 pub fn run_upgrade(seed: u64, executes: Level) -> Summary {
     run_with(Options {
@@ -111,7 +123,11 @@ fn run_with(options: Options) -> Summary {
     let mut world = World::new(options);
     world.elect();
     let mut sessions = [Session::default(); SESSIONS];
+    let mut images = BTreeMap::new();
     for round in 0..ROUNDS {
+        if options.has_accidents {
+            accident(&mut world, &mut images);
+        }
         trouble(&mut world);
         load(&mut world, round);
         for session in &mut sessions {
@@ -183,6 +199,7 @@ fn trouble(world: &mut World) {
                 fail_briefly(world, store);
             }
         }
+        34..40 if world.options.has_accidents => fail_briefly(world, store),
         34..40 if !world.options.loses_power => change_members(world, store),
         // With unsynced logs the members stay fixed, so the nodes without their log's tail can be counted against a majority.
         34..40 if world.options.durability == Durability::Buffered => fail_briefly(world, store),
@@ -204,6 +221,20 @@ fn trouble(world: &mut World) {
                 pause_beyond_election(world, leader);
             }
         }
+        _ => {}
+    }
+}
+
+/// Sometimes copies a disk into `images`, goes back to such a copy, or runs a second cluster.
+fn accident(world: &mut World, images: &mut BTreeMap<u64, DiskImage>) {
+    match world.rng.random_range(0..60) {
+        0..2 => {
+            let store = world.rng.random_range(1..=world.options.stores);
+            images.insert(store, world.copy_disk(store));
+            start_again(world, store);
+        }
+        2 => world.roll_back_follower(images),
+        3..5 => world.run_second_cluster(),
         _ => {}
     }
 }

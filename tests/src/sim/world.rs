@@ -55,6 +55,8 @@ pub struct Options {
     pub memory_only: bool,
     /// Machines may lose power. Otherwise the swarm only kills processes.
     pub loses_power: bool,
+    /// The swarm rolls disks back and starts second clusters, instead of changing members.
+    pub has_accidents: bool,
     /// The broken rule.
     pub sabotage: Sabotage,
 }
@@ -73,6 +75,7 @@ impl Options {
             pauses_stop_clocks: false,
             memory_only: false,
             loses_power: true,
+            has_accidents: false,
             sabotage: Sabotage::None,
         }
     }
@@ -608,7 +611,7 @@ impl World {
         );
         running.peer.on_applied(applied, now);
         let more = !running.tasks.is_empty();
-        self.assert_one_history(entries);
+        self.assert_one_history(store, entries);
         self.note_resets(store);
         self.assert_not_ahead_of_lease(store);
         if more {
@@ -736,7 +739,7 @@ impl World {
         } = collected;
         let starts = idle && !tasks.is_empty();
         let refusal = peer.refusal();
-        self.assert_one_history(applied);
+        self.assert_one_history(store, applied);
         if let Some(reason) = refusal {
             tracing::info!(target: "sim", "{store} stops: {reason}");
             self.node(store.get()).refusal = Some(reason);
@@ -803,7 +806,10 @@ impl World {
     // Checkers.
 
     /// Panics unless every replica applies the same entry at each index, every time.
-    fn assert_one_history(&mut self, entries: Vec<AppliedEntry>) {
+    fn assert_one_history(&mut self, store: StoreId, entries: Vec<AppliedEntry>) {
+        if self.nodes[&store].is_foreign {
+            return;
+        }
         for AppliedEntry { index, term, data } in entries {
             let (known_term, known) = self
                 .committed
@@ -822,6 +828,7 @@ impl World {
     fn assert_not_ahead_of_lease(&self, store: StoreId) {
         let (applied, seed) = (self.applied(store.get()), self.options.seed);
         let is_honest = self.options.sabotage == Sabotage::None && !self.options.pauses_stop_clocks;
+        let is_honest = is_honest && self.nodes.values().all(|node| !node.is_foreign);
         for other in self.nodes.keys().map(|it| it.get()).filter(|_| is_honest) {
             assert!(
                 self.applied(other) >= applied || !self.has_lease(other),

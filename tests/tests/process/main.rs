@@ -4,6 +4,7 @@
 
 mod accidents;
 mod addresses;
+mod backup_copies;
 mod backup_history;
 mod backup_requests;
 mod backups;
@@ -61,6 +62,7 @@ mod scripts;
 mod search;
 mod second_cluster;
 mod secrets;
+mod self_repair;
 mod sentinel;
 mod series_defaults;
 mod settings;

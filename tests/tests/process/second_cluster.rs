@@ -9,18 +9,18 @@ const SECRET: [&str; 2] = ["--cluster-secret", CLUSTER_SECRET];
 const NO_BOOTSTRAP: [&str; 2] = ["--allow-bootstrap", "no"];
 
 /// The reply of a node that may be restarting.
-fn ask(node: &Server, command: &[&str]) -> Option<String> {
+pub(super) fn ask(node: &Server, command: &[&str]) -> Option<String> {
     let reply = Client::connect(node.port()).ok()?.call(command).ok()?;
     reply.as_str().map(str::to_owned)
 }
 
-fn wait_for_reply(node: &Server, command: &[&str], part: &str) {
+pub(super) fn wait_for_reply(node: &Server, command: &[&str], part: &str) {
     until(&format!("{command:?} returns {part}"), || {
         ask(node, command)?.contains(part).then_some(())
     });
 }
 
-fn wait_for_voters(node: &Server, voters: usize) {
+pub(super) fn wait_for_voters(node: &Server, voters: usize) {
     wait_for_reply(node, &["INFO", "raft"], &format!("raft_voters:{voters}\r"));
 }
 
@@ -202,13 +202,8 @@ fn with_allow_bootstrap_no_empty_nodes_start_no_cluster() {
 #[test]
 fn the_last_copy_survives_a_new_cluster_with_the_same_configuration_and_can_replace_it() {
     let mut cluster = Cluster::start(&[]);
-    let level = format!("raft_level:{}\r", storage::level::NEWEST.0);
-    wait_for_reply(&cluster.nodes[2], &["INFO", "raft"], &level);
-    // The identity becomes final after the level has risen, and the following entries tell the followers.
-    for _ in 0..3 {
-        wait_for_reply(&cluster.nodes[0], &["SET", "lock", "first owner"], "OK");
-        cluster.wait_until_all_have_everything();
-    }
+    wait_for_reply(&cluster.nodes[2], &["SET", "lock", "first owner"], "OK");
+    cluster.wait_until_all_have_everything();
     let [one, two, survivor] = &mut cluster.nodes[..] else {
         unreachable!("a cluster has three nodes")
     };
@@ -232,4 +227,66 @@ fn the_last_copy_survives_a_new_cluster_with_the_same_configuration_and_can_repl
     wait_for_reply(survivor, &["RAFT.RECOVER", "LOSE-WRITES"], "OK");
     wait_for_reply(survivor, &["GET", "lock"], "first owner");
     assert!(!one.wait().success() && !two.wait().success());
+}
+
+/// Exits, and refuses to start again.
+fn assert_yields(node: &mut Server) {
+    assert!(!node.wait().success());
+    let said = node.refuses_to_start_again();
+    assert!(said.contains("older cluster that has a quorum"), "{said}");
+}
+
+#[test]
+fn a_node_that_began_alone_while_its_cluster_was_unreachable_yields_to_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [mut first, mut second, mut third] = grown(&dir);
+    [&mut second, &mut third].into_iter().for_each(Server::kill);
+    first.lose_disk();
+    first.start_again();
+    wait_for_reply(&first, &["SET", "lock", "second owner"], "OK");
+    first.kill();
+    first.start_again();
+    first.wait_until_it_answers();
+
+    [&mut second, &mut third]
+        .into_iter()
+        .for_each(Server::start_again);
+    assert_yields(&mut first);
+    wait_for_reply(&second, &["GET", "lock"], "first owner");
+}
+
+#[test]
+fn of_two_clusters_with_a_quorum_the_newer_one_stops() {
+    for are_lost_nodes_removed in [false, true] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut cluster = Cluster::start(&[]);
+        let mut joined = ["4", "5"].map(|name| cluster.join(&dir.path().join(name)));
+        let [one, two, third] = &mut cluster.nodes[..] else {
+            unreachable!("a cluster has three nodes")
+        };
+        joined.iter().for_each(|node| wait_for_voters(node, 5));
+        wait_for_reply(third, &["SET", "lock", "first owner"], "OK");
+        one.lose_disk();
+        two.lose_disk();
+        for id in ["1", "2"].into_iter().filter(|_| are_lost_nodes_removed) {
+            wait_for_reply(third, &["RAFT.NODE", "REMOVE", id], "OK");
+        }
+        joined
+            .iter_mut()
+            .chain([&mut *third])
+            .for_each(Server::kill);
+        one.start_again();
+        two.start_again();
+        wait_for_reply(one, &["SET", "lock", "second owner"], "OK");
+
+        joined
+            .iter_mut()
+            .chain([&mut *third])
+            .for_each(Server::start_again);
+        until("a node of the newer cluster exits", || {
+            (one.has_ended() || two.has_ended()).then_some(())
+        });
+        assert_yields(if one.has_ended() { one } else { two });
+        wait_for_reply(third, &["GET", "lock"], "first owner");
+    }
 }

@@ -1,7 +1,7 @@
 //! Initial members that start late, or come back without their data.
 
 use storage::proto::command::MemberAction::{AddLearner, Remove};
-use tests::sim::{Options, World};
+use tests::sim::{Options, Sabotage, World, swarm};
 
 /// Long enough for many elections.
 const LONG_MS: u64 = 20_000;
@@ -157,5 +157,62 @@ fn a_survivor_and_a_second_cluster_with_the_same_members_take_nothing_from_each_
         assert_eq!(world.peek(leader, 1), Some(8), "seed {seed}");
         assert_eq!(world.peek(survivor, 1), Some(7), "seed {seed}");
         assert_eq!(world.term(survivor), old_term, "seed {seed}");
+    }
+}
+
+/// The feature level does not rise in either case, so it must not be needed.
+#[test]
+fn a_new_cluster_has_an_identity_with_a_held_upgrade_or_a_member_that_never_started() {
+    for seed in 0..20 {
+        let mut world = match seed % 2 {
+            0 => without_the_third(seed),
+            _ => World::new(Options::new(seed)),
+        };
+        world.hold_upgrade(1, seed % 2 == 1);
+        // The first leader fails before it commits anything.
+        world.run_until(10_000, "a leader", |world| world.leader().is_some());
+        let first = world.leader().expect("it was just elected");
+        world.crash(first);
+        world.restart(first);
+        world.elect();
+        world.run_until(2_000, "both have the identity", |world| {
+            world.identity(1).is_some() && world.identity(1) == world.identity(2)
+        });
+    }
+}
+
+#[test]
+fn a_voter_whose_disk_was_rolled_back_never_elects_a_node_that_lacks_its_writes() {
+    for seed in 0..10 {
+        let (mut world, leader, [rolled_back, behind]) = bootstrapped(seed);
+        world.converge();
+        let image = world.copy_disk(rolled_back);
+        world.restart(rolled_back);
+        world.isolate(behind);
+        world.run_ms(500);
+        world.write(leader, 1, 7);
+        world.run_ms(500);
+        world.roll_back(rolled_back, image);
+        // It hears the leader, which does not hear its request for the entries.
+        world.cut(rolled_back, leader);
+        world.restart(rolled_back);
+        world.run_until(200, "it notices", |world| world.may_lack_tail(rolled_back));
+        world.crash(leader);
+        world.run_ms(1_000);
+        world.crash(rolled_back);
+        world.heal();
+        world.restart(rolled_back);
+        world.run_ms(100_000);
+        assert_eq!(world.leader(), None, "seed {seed}");
+        world.converge();
+        assert_eq!(world.peek(behind, 1), Some(7), "seed {seed}");
+    }
+}
+
+#[test]
+fn random_rollbacks_and_second_clusters_lose_nothing() {
+    for seed in 0..24 {
+        let summary = swarm::run_accidents(seed, Sabotage::None);
+        assert!(summary.acknowledged > 0, "seed {seed}: {summary:?}");
     }
 }

@@ -178,7 +178,7 @@ fn a_sharded_upgrade_survives_random_faults() {
     }
 }
 
-/// The identity becomes final with the level, whichever leaders have drawn one before.
+/// A cluster that an older release has bootstrapped gets its identity with the level.
 #[test]
 fn all_nodes_of_an_upgraded_cluster_agree_on_its_identity() {
     for seed in 0..24 {

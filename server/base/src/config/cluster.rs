@@ -156,6 +156,15 @@ pub(super) const ROWS: &[Directive] = &[
     .run_time()
     .own(),
     Directive::new(
+        "self-repair",
+        "no",
+        bool_of!(self_repair),
+        "Makes a member whose files are damaged replace itself. If the other members have a quorum without it, the node has itself \
+         removed, moves its data into the subdirectory `damaged`, and joins as a new member. It does not do so again until you delete \
+         that subdirectory. See docs/operating.md#self-repair.",
+    )
+    .own(),
+    Directive::new(
         "accept-data-loss",
         "no",
         bool_of!(accept_data_loss),

@@ -174,6 +174,7 @@ pub struct Settings {
     pub read_leases: bool,
     pub hold_upgrade: bool,
     pub allow_bootstrap: bool,
+    pub self_repair: bool,
     pub accept_data_loss: bool,
 }
 
@@ -475,6 +476,7 @@ impl Settings {
             read_leases: false,
             hold_upgrade: false,
             allow_bootstrap: true,
+            self_repair: false,
             accept_data_loss: false,
         }
     }

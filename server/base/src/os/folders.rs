@@ -10,6 +10,9 @@ use storage::ids::{FIRST_REGION, RegionId};
 /// Holds a folder for each Region but the Root, named by its id. It exists only while there is such a Region.
 pub const REGIONS: &str = "regions";
 
+/// Holds the data that `self-repair` has moved aside.
+pub const DAMAGED: &str = "damaged";
+
 /// The folder that holds a Region's `kv`.
 pub fn of_region(dir: &Path, region: RegionId) -> PathBuf {
     match region {

@@ -12,10 +12,11 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "raft.backup",
         "7.2.0",
-        "Makes a backup now, and returns its time.",
+        "Makes a backup now, or takes over the backups from before the cluster was moved or copied.",
     )
     .known_from(REPLICATION)
-    .complexity("O(N) where N is the size of the data"),
+    .complexity("O(N) where N is the size of the data")
+    .arguments(&[Argument::token("adopt", "ADOPT").optional()]),
     Doc::new(
         "raft.cluster",
         "7.2.0",

@@ -119,6 +119,7 @@ impl<'r> RequestKind<'r> {
             known_batch: _,
             only_looks: _,
             imports: _,
+            cluster_identity: _,
         } = request;
         if let Some(waiting) = waiting {
             Self::Waiting(*waiting)

@@ -50,6 +50,8 @@ pub struct BackupSurvey {
     pub other_series: usize,
     /// A warning about backups that this cluster should perhaps have been restored from.
     pub lost_cluster: Option<Warning>,
+    /// A warning about series that a copy of this cluster may use too.
+    pub disputed: Option<Warning>,
     /// A warning about the newest gap.
     pub last_gap: Option<Warning>,
 }
@@ -141,6 +143,7 @@ impl BackupFacts {
         let warnings = [
             &state.survey.lost_cluster,
             &state.damage,
+            &state.survey.disputed,
             &state.survey.last_gap,
             &state.not_pruned,
         ];

@@ -76,6 +76,10 @@ pub struct Store {
     pub active_expire: Arc<AtomicBool>,
     /// Whether an answer may rest on a lease.
     pub read_leases: ReadLeases,
+    /// Whether the data that `self-repair` has moved aside still exists.
+    pub has_damaged_data: AtomicBool,
+    /// Tells this cluster from another one with the same `cluster_id`.
+    pub cluster_identity: raftstore::SharedIdentity,
     /// Tells the process to stop.
     pub stop: watch::Sender<StopMode>,
     /// The main thread's runtime, for work that must not delay the I/O threads or the links' thread.

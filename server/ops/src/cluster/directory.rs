@@ -19,7 +19,8 @@ use super::next_start::{self, NextStart};
 /// Which of the Root's engines have any contents.
 #[derive(Clone, Copy, Debug)]
 pub struct Contents {
-    has_data: bool,
+    /// Whether the kv engine has any.
+    pub has_data: bool,
     /// Whether the raft engine has any.
     pub has_log: bool,
 }

@@ -44,6 +44,14 @@ pub struct Identity {
     pub is_restarted: bool,
 }
 
+impl Identity {
+    /// Whether this node has left the cluster with this id by RAFT.RECOVER.
+    pub fn has_recovered_from(&self, cluster_id: &[u8; 16]) -> bool {
+        let mut former = self.former_cluster_ids.iter();
+        former.any(|former| former == &cluster_id[..])
+    }
+}
+
 /// Reads the identity in the data directory, or makes one at the first start: from the configuration, or by joining a cluster.
 ///
 /// A single node draws its cluster id and hash seed at random. The initial members of a cluster start without having talked to each other,

@@ -43,7 +43,8 @@ impl Joined {
     }
 }
 
-enum JoinError {
+/// Why a member has not done what this node asked for.
+pub(super) enum JoinError {
     /// Trying again may help.
     Now(anyhow::Error),
     /// A retry cannot help: the operator must change something first.
@@ -53,6 +54,13 @@ enum JoinError {
 impl From<io::Error> for JoinError {
     fn from(error: io::Error) -> Self {
         Self::Now(error.into())
+    }
+}
+
+impl From<JoinError> for anyhow::Error {
+    fn from(error: JoinError) -> Self {
+        let (JoinError::Now(error) | JoinError::ForGood(error)) = error;
+        error
     }
 }
 
@@ -93,21 +101,31 @@ fn refused(address: &str) -> String {
     format!("cannot join the cluster through {address}")
 }
 
-fn ask_one(settings: &Settings, tls: &Tls, address: &str) -> Result<Joined, JoinError> {
+/// Connects to a member's client port, as `join-user`.
+pub(super) fn connect(
+    settings: &Settings,
+    tls: &Tls,
+    address: &str,
+) -> Result<Outbound<'static>, JoinError> {
     let address = peers::split_host_port(address);
     let address = address.ok_or(io::Error::from(io::ErrorKind::InvalidInput))?;
     // Never fall back from TLS to a plain connection: that could reveal the password to anyone.
     let encrypted = settings.tls.port != 0 && settings.tls.links();
-    let member = &mut Outbound::connect(address, encrypted.then_some(tls), IO_TIMEOUT, &|| true)?;
+    let mut member = Outbound::connect(address, encrypted.then_some(tls), IO_TIMEOUT, &|| true)?;
     let password = match settings.join_password.is_empty() {
         true => settings.requirepass.expose(),
         false => settings.join_password.expose(),
     };
     if settings.join_user.as_bytes() != base::acl::DEFAULT_USER {
-        call(member, &["AUTH", &settings.join_user, password])?;
+        call(&mut member, &["AUTH", &settings.join_user, password])?;
     } else if !password.is_empty() {
-        call(member, &["AUTH", password])?;
+        call(&mut member, &["AUTH", password])?;
     }
+    Ok(member)
+}
+
+fn ask_one(settings: &Settings, tls: &Tls, address: &str) -> Result<Joined, JoinError> {
+    let member = &mut connect(settings, tls, address)?;
     let own = own_address(settings, member.local_ip()?)?;
     let reply = match add(member, settings, settings.node_id, &own) {
         // With `cluster-peers`, `node-id` only selects this node's line. So let the cluster assign another id.
@@ -126,7 +144,7 @@ fn ask_one(settings: &Settings, tls: &Tls, address: &str) -> Result<Joined, Join
 }
 
 /// This node's `host:port@bus-port`. If no host is configured, it is the IP address from which this node reaches the member.
-fn own_address(settings: &Settings, local_ip: IpAddr) -> Result<String, JoinError> {
+pub(super) fn own_address(settings: &Settings, local_ip: IpAddr) -> Result<String, JoinError> {
     let advertised = settings.advertised(StoreId(settings.node_id));
     let (host, port, bus_port) = match advertised {
         Some(own) => (own.host, own.port, own.bus_port),
@@ -202,7 +220,7 @@ fn add(
 
 /// Sends a command and waits for its reply. A retry may help after an I/O error, or if the cluster is busy with an election or another
 /// change. Any other error reply is final, and so is a protocol error.
-fn call(member: &mut Outbound<'_>, args: &[&str]) -> Result<Frame, JoinError> {
+pub(super) fn call(member: &mut Outbound<'_>, args: &[&str]) -> Result<Frame, JoinError> {
     let reply = match member.exchange(args, usize::MAX) {
         Ok(reply) if !reply.is_error() => return Ok(reply),
         Ok(reply) => reply,

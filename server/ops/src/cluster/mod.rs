@@ -8,4 +8,7 @@ pub mod former_addresses;
 pub mod identity;
 pub(crate) mod join;
 pub mod next_start;
+pub mod record;
 pub mod rejoin;
+pub mod repair;
+pub mod rivals;

@@ -23,7 +23,7 @@ const FOUND: &[u8] = b"found";
 const ANEW: &[u8] = b"anew";
 
 /// The directories of a node's data.
-const DATA: [&str; 4] = ["kv", "raft", "snapshots", folders::REGIONS];
+pub(super) const DATA: [&str; 4] = ["kv", "raft", "snapshots", folders::REGIONS];
 
 /// The task for the next start.
 pub enum NextStart {
@@ -57,6 +57,17 @@ pub fn note(dir: &Path, what: &NextStart) -> io::Result<()> {
         }
     };
     folders::write_durably(dir, FILE, &bytes)
+}
+
+/// Exits, and makes later starts with this data directory fail too.
+pub fn refuse(dir: &Path, reason: &str) -> ! {
+    if let Err(error) = note(dir, &NextStart::Refuse(reason.to_owned())) {
+        tracing::error!(
+            "cannot record in {} that this directory must not be used again: {error}",
+            dir.display()
+        );
+    }
+    raftstore::refuse_to_serve(reason)
 }
 
 /// Reads the recorded task.

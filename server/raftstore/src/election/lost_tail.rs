@@ -17,7 +17,8 @@
 //!
 //! The leader resets its record of this Peer's progress, and probes. Its heartbeats may carry a commit index that the Peer's log no longer
 //! reaches, or reaches with different entries. So only appends advance the commit index until the gap is closed. A Peer without a known gap
-//! that receives such an index has discovered a gap: its disk, or an earlier release, has silently lost entries.
+//! that receives such an index has discovered a gap: its disk was rolled back, or has silently lost entries. It may have forgotten later
+//! terms too, so `T` is the leader's term. Any number of entries may be missing, so the timeout below does not apply to such a gap.
 //!
 //! **A Peer votes in spite of a gap** if the candidate certainly has the lost entries, or if no voter can know more:
 //!
@@ -43,7 +44,7 @@
 use std::collections::BTreeMap;
 
 use raft::eraftpb::{Message, MessageType};
-use storage::ids::PeerId;
+use storage::ids::{PeerId, Term};
 use storage::proto::command::{LogEnd, LogGap, RaftMessage};
 
 use crate::election::gap::{ROUND_MS, TIMEOUT_MS, TailGap, whole};
@@ -96,9 +97,12 @@ impl Peer {
             self.raw.mut_store().close_gap();
             return;
         }
+        let cause = match self.storage().is_damaged() {
+            true => "this node's disk has lost writes",
+            false => "the machine restarted before all writes were synced to disk",
+        };
         tracing::warn!(
-            "the machine restarted before all writes were synced to disk: the end of this node's log may be missing. It does not \
-             vote until a leader has brought it up to date"
+            "{cause}: the end of this node's log may be missing. It does not vote until a leader has brought it up to date"
         );
         self.open_gap(term.get());
     }
@@ -127,7 +131,7 @@ impl Peer {
         let last_term = self.raw.store().last_term().get();
         let (me, term) = (self.config.peer.get(), self.raw.raft.term);
         let (has_leader, is_alone) = (self.raw.raft.leader_id != 0, self.is_alone());
-        let voters = self.all_voters();
+        let (voters, is_damaged) = (self.all_voters(), self.storage().is_damaged());
         let Some(gap) = &mut self.lost_tail.gap else {
             return;
         };
@@ -144,7 +148,9 @@ impl Peer {
             return;
         }
         gap.unreported_ms = 0;
-        gap.leaderless_ms += tick_ms;
+        if !is_damaged {
+            gap.leaderless_ms += tick_ms;
+        }
         gap.round_ms += tick_ms;
         let mut round = None;
         if gap.round_ms >= ROUND_MS && voters.contains(&me) {
@@ -297,7 +303,7 @@ impl Peer {
             }
             MessageType::MsgHeartbeat if message.term >= raft.term => {
                 if message.commit > raft.raft_log.last_index() && self.lost_tail.gap.is_none() {
-                    self.discover_gap(message.commit);
+                    self.discover_gap(message.commit, message.term);
                 }
                 if self.lost_tail.gap.is_some() {
                     message.commit = 0;
@@ -336,15 +342,15 @@ impl Peer {
         }
     }
 
-    fn discover_gap(&mut self, commit: u64) {
+    fn discover_gap(&mut self, commit: u64, term: u64) {
         let last = self.raw.raft.raft_log.last_index();
         tracing::error!(
             "this node has acknowledged the log up to index {commit}, but has it only up to {last}: its disk has lost writes. It \
-             does not vote until the leader has brought it up to date. If this happens with appendfsync always, the disk does not \
-             honour fsync"
+             does not vote until the leader has brought it up to date. Either its data directory was rolled back, for example to a \
+             volume snapshot, or the disk does not honour fsync"
         );
-        self.raw.mut_store().forget();
-        self.open_gap(self.raw.raft.term);
+        self.raw.mut_store().note_damage(Term(term));
+        self.open_gap(term);
     }
 
     /// Whether the leader's entries differ from committed entries of this log. Raft would not notice that.

@@ -40,6 +40,7 @@ use storage::proto::store::{self as pb, BootstrapState, ClusterIdentity, StoreBi
 use crate::membership::Members;
 use crate::peer::ready::Outbox;
 use crate::peer::{Peer, StepResult};
+use crate::time::clock::Now;
 
 /// Ticks between two rounds of questions.
 const ASK_TICKS: u32 = 5;
@@ -291,8 +292,12 @@ impl Peer {
     }
 
     /// Saves the bootstrap state, and only then sends the queued messages.
-    pub(crate) fn settle_bootstrap(&mut self, out: &mut dyn Outbox) -> storage::Result<()> {
-        self.advance_identity();
+    pub(crate) fn settle_bootstrap(
+        &mut self,
+        now: Now,
+        out: &mut dyn Outbox,
+    ) -> storage::Result<()> {
+        self.advance_identity(now);
         if self.bootstrap.is_dirty {
             let state = self.bootstrap.state.clone();
             self.raw.mut_store().save_bootstrap_state(state)?;

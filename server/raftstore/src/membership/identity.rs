@@ -1,27 +1,25 @@
-//! The cluster's identity: a random number that tells two clusters apart, even if they were bootstrapped with the same configuration.
+//! The cluster's identity: a number that tells two clusters apart, even if they were bootstrapped with the same configuration.
 //!
 //! Initial members derive the cluster id of their connections from their configuration. If a majority loses its disks and bootstraps again,
 //! the new cluster has the old id, and its leader would overwrite the last copy of the data. So every Raft message carries the identity of
 //! its sender, which each node stores with its bootstrap state.
 //!
-//! **Agreement.** A leader of the Root that has no identity draws one. A node adopts the identity of its leader, and saves it before it
-//! responds. So far the identity is *tentative*, because another leader may have drawn another one. It becomes *final* when all members
-//! have responded with it in the leader's term, and level [`level::CLUSTER_IDENTITY`] is in force. Every later leader is then a node that
-//! has it, and no member can return to a release that would forget it.
+//! **Agreement.** A leader of the Root picks an identity if no member can have a settled one: either its log is still empty, or all members
+//! have told it that they know identities and have none. A follower saves its leader's identity before it responds. The identity is
+//! *settled* when that leader, or a later one, commits an entry that it has sent with the identity. Every later leader has that entry, and
+//! so has the identity, unless it ran an older release at the time. Such a leader learns the identity from its followers.
 //!
-//! The leader that commits the first entry of the log in its own term also marks its identity as *original*. Only one leader of a cluster
-//! can do so, and none does if the leader changes before that commit. So a survivor is safe only once its identity is final.
+//! **The rule.** A node with a settled identity ignores a node with another settled one, and a leader with any other one, in all Regions.
+//! Until level [`level::CLUSTER_IDENTITY`] is in force, it still follows a leader that has no identity.
 //!
-//! **The rule.** Two nodes with different identities belong to different clusters if one identity is final, or if both are original. Each
-//! node ignores the other's messages, in all Regions. Neither stops, so a stray node cannot stop a healthy cluster, and a survivor can run
-//! RAFT.RECOVER. There are two exceptions. A node that has just joined has no data, and adopts the identity of its first leader. A leader
-//! accepts a learner without an identity, which runs an older release.
+//! While the other cluster has a leader and the own Root has none, the node is *outvoted*, and ignores all messages of the other Regions.
+//! In a placed cluster, the survivors may have the quorum of some Regions, which would serve beside the other cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use parking_lot::Mutex;
-use storage::ids::StoreId;
+use storage::ids::{LogIndex, StoreId};
 use storage::level;
 use storage::peer_storage::bootstrap::FIRST_TERM;
 use storage::proto::command::RaftMessage;
@@ -30,34 +28,68 @@ use storage::proto::store::ClusterIdentity;
 
 use crate::peer::ready::Outbox;
 use crate::peer::{Peer, mix};
+use crate::time::clock::Now;
 
 /// A node is reported after this many messages in a row with another identity. A single one may be a late message from before the agreement.
 const MESSAGES_TO_REPORT: u32 = 3;
 
+/// A node stays outvoted for this long after the last message of the other cluster's leader.
+const OUTVOTED_MS: u64 = 5_000;
+
+/// The low bits of an identity are random. The others are the Unix time in ms, so the older of two clusters has the smaller identity.
+const RANDOM_BITS: u32 = 21;
+
+/// No identity has this bit.
+const SETTLED: u64 = 1 << 63;
+
 /// The identity that a node has saved. The Peers of all its Regions share one value, which the Root's Peer sets.
 #[derive(Clone, Debug, Default)]
-pub struct SharedIdentity(Arc<Mutex<Option<ClusterIdentity>>>);
+pub struct SharedIdentity(Arc<IdentityState>);
+
+#[derive(Debug, Default)]
+struct IdentityState {
+    /// The number, with the flag [`SETTLED`].
+    bits: AtomicU64,
+    is_outvoted: AtomicBool,
+}
 
 impl SharedIdentity {
+    /// The identity, if it is settled. An older cluster has a smaller one.
+    pub fn settled(&self) -> Option<u64> {
+        self.get().filter(|it| it.is_settled).map(|it| it.number)
+    }
+
     /// `None` if the node has none yet.
     pub(crate) fn get(&self) -> Option<ClusterIdentity> {
-        *self.0.lock()
+        let bits = self.0.bits.load(Ordering::Relaxed);
+        (bits != 0).then_some(ClusterIdentity {
+            number: bits & !SETTLED,
+            is_settled: bits & SETTLED != 0,
+        })
     }
 
     pub(crate) fn set(&self, identity: Option<ClusterIdentity>) {
-        *self.0.lock() = identity;
+        let ClusterIdentity { number, is_settled } = identity.unwrap_or_default();
+        let flag = if is_settled { SETTLED } else { 0 };
+        self.0
+            .bits
+            .store(number & !SETTLED | flag, Ordering::Relaxed);
     }
 }
 
-/// What a Peer knows about the identities of other nodes.
+/// What a Peer knows about identities, besides its own.
 #[derive(Debug, Default)]
 pub(crate) struct Identities {
-    /// On a leader: its term, and the members that have responded with its tentative identity in that term.
-    confirmed: (u64, BTreeSet<u64>),
+    /// If this Peer has picked the identity: the last entry that it may have sent without it.
+    picked_after: LogIndex,
+    /// The last term in which this Peer has adopted its leader's identity.
+    adopted_in: u64,
     /// The number of messages in a row with another identity, by sender.
     foreign: BTreeMap<StoreId, u32>,
-    /// The nodes of another cluster that have just asked for a vote.
-    candidates: BTreeSet<StoreId>,
+    /// For how much longer the other cluster is taken to have a leader.
+    foreign_leader_ms: u64,
+    /// The nodes of another cluster that have just asked for a vote, or sent a heartbeat.
+    unanswered: BTreeSet<StoreId>,
 }
 
 impl Peer {
@@ -71,39 +103,58 @@ impl Peer {
             .collect()
     }
 
-    /// Sends an empty message to each candidate of another cluster. Otherwise a survivor would learn only about that cluster's leader, and
-    /// would count the silent followers as members of its own cluster.
-    pub(crate) fn answer_foreign_candidates(&mut self, out: &mut dyn Outbox) {
-        while let Some(candidate) = self.identities.candidates.pop_first() {
-            out.send(self.envelope_of_response(candidate.get()));
+    /// Sends an empty message to the candidates and the leader of another cluster. Otherwise they would take a follower, which is silent,
+    /// for a member of their own cluster.
+    pub(crate) fn answer_foreign_nodes(&mut self, out: &mut dyn Outbox) {
+        while let Some(store) = self.identities.unanswered.pop_first() {
+            out.send(self.envelope_of_response(store.get()));
         }
     }
 
-    /// Whether the sender of a message belongs to another cluster, so that the message must be ignored.
-    pub(crate) fn is_of_other_cluster(&mut self, message: &RaftMessage) -> bool {
-        let own = self.config.identity.get().unwrap_or_default();
+    /// Called once a tick.
+    pub(crate) fn tick_identity(&mut self) {
+        if self.is_root() {
+            let left_ms = &mut self.identities.foreign_leader_ms;
+            *left_ms = left_ms.saturating_sub(self.config.tick_ms);
+            let is_outvoted = *left_ms > 0 && self.raw.raft.leader_id == 0;
+            (self.config.identity.0.is_outvoted).store(is_outvoted, Ordering::Relaxed);
+        }
+    }
+
+    /// Checks a message before Raft sees it. Returns the reason if it must be ignored.
+    pub(crate) fn check_identity(&mut self, message: &RaftMessage) -> Option<&'static str> {
+        if self.is_of_other_cluster(message) {
+            return Some("from a node of another cluster");
+        }
+        (!self.is_root() && self.config.identity.0.is_outvoted.load(Ordering::Relaxed))
+            .then_some("while another cluster has taken the place of this one")
+    }
+
+    fn is_of_other_cluster(&mut self, message: &RaftMessage) -> bool {
         let theirs = message.identity.unwrap_or_default();
         let sender = StoreId(message.from_peer.map_or(0, |peer| peer.store_id));
-        let has_just_joined = self.is_root() && !self.knows_members();
-        let is_settled = own.is_final
-            || theirs.is_final && !has_just_joined
-            || own.is_original && theirs.is_original;
-        // A node of an older release that has joined must get the snapshot, which makes it stop and ask for an upgrade.
-        let is_older_learner = || {
-            theirs.number == 0
-                && self.is_leader()
-                && self.members.get(sender).is_some_and(|it| !it.voter)
-        };
-        if own.number == theirs.number || !is_settled || is_older_learner() {
+        let kind = || message.message.as_ref().map(|inner| inner.msg_type());
+        if (self.config.identity.settled()).is_none_or(|own| own == theirs.number) {
             self.identities.foreign.remove(&sender);
             return false;
         }
-        let kind = message.message.as_ref().map(|inner| inner.msg_type());
-        // Without an identity, only a leader is certainly foreign. Another sender may have just joined.
-        if self.is_root() && (theirs.number != 0 || kind == Some(MessageType::MsgHeartbeat)) {
+        let level = self.levels.in_force.max(self.storage().opened_level());
+        let is_foreign_leader = kind().is_some_and(is_from_leader)
+            && (theirs.number != 0 || level >= level::CLUSTER_IDENTITY);
+        if !theirs.is_settled && !is_foreign_leader {
+            return false;
+        }
+        if self.is_root() {
             self.count_foreign(sender);
-            if kind == Some(MessageType::MsgRequestPreVote) {
-                self.identities.candidates.insert(sender);
+            let asks = matches!(
+                kind(),
+                Some(MessageType::MsgRequestPreVote | MessageType::MsgHeartbeat)
+            );
+            if asks && self.members.get(sender).is_some() {
+                self.identities.unanswered.insert(sender);
+            }
+            if is_foreign_leader {
+                self.identities.foreign_leader_ms = OUTVOTED_MS;
             }
         }
         true
@@ -121,60 +172,64 @@ impl Peer {
         }
     }
 
-    /// Called when Raft has accepted a message of this `term` from the member `from`.
-    pub(crate) fn on_identity(&mut self, from: u64, term: u64, theirs: Option<ClusterIdentity>) {
-        let (own, raft) = (
-            self.bootstrap.identity().unwrap_or_default(),
-            &self.raw.raft,
-        );
-        let Some(mut theirs) =
-            theirs.filter(|_| !own.is_final && self.is_root() && term == raft.term)
-        else {
+    /// Called when Raft has accepted a message of this `term` from the member `from`. `is_from_leader`: only leaders send its kind.
+    pub(crate) fn on_identity(
+        &mut self,
+        from: u64,
+        term: u64,
+        is_from_leader: bool,
+        theirs: Option<ClusterIdentity>,
+    ) {
+        let raft = &self.raw.raft;
+        if self.is_identity_settled() || !self.is_root() || term != raft.term {
             return;
-        };
-        let is_same = theirs.number == own.number;
-        if from == raft.leader_id {
-            // A new leader may have missed the mark.
-            theirs.is_original |= is_same && own.is_original;
-            self.bootstrap.set_identity(Some(theirs));
-        } else if self.is_leader() && is_same {
-            if self.identities.confirmed.0 != term {
-                self.identities.confirmed = (term, BTreeSet::new());
+        }
+        let is_settled = theirs.is_some_and(|it| it.is_settled);
+        let adopts = match from == raft.leader_id {
+            // A late message may be from before the leader had its identity, such as its request for a vote.
+            true => {
+                is_settled
+                    || is_from_leader && (theirs.is_some() || self.identities.adopted_in < term)
             }
-            self.identities.confirmed.1.insert(from);
+            false => self.is_leader() && is_settled && self.bootstrap.identity().is_none(),
+        };
+        if adopts {
+            self.identities.adopted_in = term;
+            self.bootstrap.set_identity(theirs);
         }
     }
 
-    /// Called before each Ready: the Root's leader draws an identity, and makes it final when it can.
-    pub(crate) fn advance_identity(&mut self) {
-        let own = self.bootstrap.identity();
-        if own.is_some_and(|own| own.is_final) || !self.is_root() || !self.is_leader() {
+    /// Called before each Ready: the Root's leader picks an identity, and settles it when it can.
+    pub(crate) fn advance_identity(&mut self, now: Now) {
+        if self.is_identity_settled() || !self.is_root() || !self.is_leader() {
             return;
         }
         let raft = &self.raw.raft;
-        let (term, confirmed) = &self.identities.confirmed;
-        let has_it =
-            |member: u64| member == raft.id || *term == raft.term && confirmed.contains(&member);
-        let identity = ClusterIdentity {
-            number: own.map_or_else(
-                || mix(self.config.seed ^ raft.term).max(1),
-                |own| own.number,
-            ),
-            is_original: own.is_some_and(|own| own.is_original) || self.has_committed_first_entry(),
-            is_final: self.levels.in_force >= level::CLUSTER_IDENTITY
-                && self.is_leader_and_applied()
-                && !self.is_changing()
-                && raft.prs().iter().all(|(&member, _)| has_it(member)),
-        };
-        self.bootstrap.set_identity(Some(identity));
+        if let Some(mut identity) = self.bootstrap.identity() {
+            identity.is_settled = raft.commit_to_current_term()
+                && raft.raft_log.committed > self.identities.picked_after.get();
+            self.bootstrap.set_identity(Some(identity));
+        } else if self.storage().last_term() <= FIRST_TERM
+            || self.do_others_support(level::CLUSTER_IDENTITY)
+        {
+            let random = mix(self.config.seed ^ raft.term) >> (u64::BITS - RANDOM_BITS);
+            self.identities.picked_after = self.storage().last_index();
+            self.bootstrap.set_identity(Some(ClusterIdentity {
+                number: ((now.wall_ms << RANDOM_BITS | random) & !SETTLED).max(1),
+                is_settled: false,
+            }));
+        }
     }
 
-    /// Whether the first entry since the bootstrap is of the current term, and is committed.
-    fn has_committed_first_entry(&self) -> bool {
-        let (raft, log) = (&self.raw.raft, &self.raw.raft.raft_log);
-        let first = log.first_index();
-        log.committed >= first
-            && log.match_term(first - 1, FIRST_TERM.get())
-            && log.match_term(first, raft.term)
+    fn is_identity_settled(&self) -> bool {
+        self.bootstrap.identity().is_some_and(|it| it.is_settled)
     }
+}
+
+fn is_from_leader(kind: MessageType) -> bool {
+    use MessageType::{MsgAppend, MsgHeartbeat, MsgReadIndexResp, MsgSnapshot, MsgTimeoutNow};
+    matches!(
+        kind,
+        MsgAppend | MsgHeartbeat | MsgSnapshot | MsgTimeoutNow | MsgReadIndexResp
+    )
 }

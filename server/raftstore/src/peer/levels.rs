@@ -89,6 +89,13 @@ impl Peer {
         self.levels.reported.get(&PeerId(member)).copied()
     }
 
+    /// On a leader: whether all other members have reported in its term that they support this level.
+    pub(crate) fn do_others_support(&self, level: Level) -> bool {
+        let (raft, me) = (&self.raw.raft, self.config.peer.get());
+        let mut members = raft.prs().iter();
+        members.all(|(&member, _)| member == me || self.executes(member) >= Some(level))
+    }
+
     /// Called once a tick: the Root's leader raises the level when all members support it. Other Regions get it with the catalog.
     pub(crate) fn tick_level(&mut self, now: Now) {
         if !self.is_root()

@@ -380,6 +380,7 @@ impl Peer {
         self.raw.tick();
         self.observe(now);
         self.tick_gap();
+        self.tick_identity();
         self.tick_heartbeats(now);
         if !self.is_resting() {
             self.tick_live_members();
@@ -447,8 +448,8 @@ impl Peer {
         if !self.is_admitted() {
             return StepResult::Ignored("while this node is still bootstrapping");
         }
-        if self.is_of_other_cluster(&message) {
-            return StepResult::Ignored("from a node of another cluster");
+        if let Some(why) = self.check_identity(&message) {
+            return StepResult::Ignored(why);
         }
         if let (None, Some(end)) = (&message.message, message.log_end) {
             return self.step_log_end(&message, end, now);
@@ -523,7 +524,7 @@ impl Peer {
             return StepResult::Ignored("refused by Raft");
         }
         self.observe(now);
-        self.on_identity(from, term, message.identity);
+        self.on_identity(from, term, self.leads(from, term, kind), message.identity);
         let echo_ns = self.own_echo_ns(message.probe_echo_ns, term);
         self.note_clocks(sender, &message, echo_ns, now);
         self.want_synced(LogIndex(message.sync_wanted_index));

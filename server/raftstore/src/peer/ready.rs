@@ -196,7 +196,8 @@ impl Peer {
     /// The first half of handling a Ready: sends the messages that need not wait for the disk. `None` if there is no Ready, or the last is
     /// unsaved. The caller hands over the committed entries.
     fn take_ready(&mut self, now: Now, out: &mut dyn Outbox) -> storage::Result<Option<Ready>> {
-        match self.settle_bootstrap(out) {
+        let marked = self.raw.mut_store().save_damage();
+        match marked.and_then(|()| self.settle_bootstrap(now, out)) {
             // No message may leave before that state is saved. The next call tries again.
             Err(storage::Error::Full) => {
                 self.raw.raft.msgs.clear();
@@ -206,7 +207,7 @@ impl Peer {
         }
         self.choose_what_to_store(now)?;
         self.send_log_ends(out);
-        self.answer_foreign_candidates(out);
+        self.answer_foreign_nodes(out);
         self.transfers.stop_useless(out);
         self.propose_pending(now);
         if self.waits_for_room() || !self.raw.has_ready() {

@@ -9,8 +9,8 @@ pub(crate) mod synced;
 pub(crate) mod timers;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Once, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -97,6 +97,13 @@ pub struct RegionThreads {
     driven: Receiver<()>,
 }
 
+static ON_DAMAGE: OnceLock<Box<dyn Fn() + Send + Sync>> = OnceLock::new();
+
+/// Sets the function that [`fatal`] calls if this node's data is damaged. Only the first call has an effect.
+pub fn on_damage(record: impl Fn() + Send + Sync + 'static) {
+    ON_DAMAGE.get_or_init(|| Box::new(record));
+}
+
 /// Logs the error and aborts the process. After a failed write or apply, serving on would break a promise already made.
 pub fn fatal(what: &str, error: &storage::Error) -> ! {
     let advice = match error {
@@ -106,6 +113,11 @@ pub fn fatal(what: &str, error: &storage::Error) -> ! {
     tracing::error!(
         "{what}: {error}. This node stops: acknowledged writes are safe in the log of a majority. {advice}"
     );
+    if let (storage::Error::Corrupt { .. }, Some(record)) = (error, ON_DAMAGE.get()) {
+        // Several threads may find the damage, and none may abort while another one records it.
+        static RECORDED: Once = Once::new();
+        RECORDED.call_once(record);
+    }
     eprintln!("tinykv-server: fatal: {what}: {error}");
     std::process::abort();
 }

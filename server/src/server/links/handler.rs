@@ -4,16 +4,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once};
 
 use node::services::{Shared, pubsub};
-use ops::cluster::bootstrap_guard;
 use ops::cluster::identity::Identity;
-use ops::cluster::next_start::{self, NextStart};
+use ops::cluster::{bootstrap_guard, next_start, rivals};
 use raftstore::{fatal, refuse_to_serve};
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::peer_storage::LargeEntry;
 use storage::peer_storage::bootstrap::FIRST_TERM;
 use storage::proto::command::{RaftMessage, Request};
 use storage::snapshot::ReceivedSnapshot;
-use transport::{DialAnswer, ForwardReply, LinkEvent, LinkRoom, Rejection};
+use transport::{ClusterStanding, DialAnswer, ForwardReply, LinkEvent, LinkRoom, Rejection};
 
 use super::{StoreLinks, bus_address};
 use crate::net::forwarded;
@@ -79,23 +78,14 @@ impl LinkHandler {
 
     /// The operator has declared this node lost. If it served with other returning nodes, there would be two clusters.
     fn yield_to(&self, recovered: StoreId) -> ! {
-        self.refuse_permanently(&format!(
-            "node {recovered} has run RAFT.RECOVER, and has replaced the cluster to which this node belonged. This node's data is \
+        next_start::refuse(
+            &self.shared.store.config.load().dir,
+            &format!(
+                "node {recovered} has run RAFT.RECOVER, and has replaced the cluster to which this node belonged. This node's data is \
              untouched, and may contain writes that the recovery has lost. To add this machine to the recovered cluster, use an \
              empty dir and --join host:port of node {recovered}"
-        ))
-    }
-
-    /// Exits, and makes later starts with this data directory fail too.
-    fn refuse_permanently(&self, reason: &str) -> ! {
-        let dir = &self.shared.store.config.load().dir;
-        if let Err(error) = next_start::note(dir, &NextStart::Refuse(reason.to_owned())) {
-            tracing::error!(
-                "cannot record in {} that this directory must not be used again: {error}",
-                dir.display()
-            );
-        }
-        refuse_to_serve(reason)
+            ),
+        )
     }
 }
 
@@ -177,10 +167,16 @@ impl transport::Handler for LinkHandler {
     }
 
     fn has_recovered_from(&self, cluster_id: &[u8; 16]) -> bool {
-        self.identity
-            .former_cluster_ids
-            .iter()
-            .any(|former| former == &cluster_id[..])
+        self.identity.has_recovered_from(cluster_id)
+    }
+
+    fn cluster_identity(&self) -> Option<u64> {
+        self.shared.store.cluster_identity.settled()
+    }
+
+    fn on_meeting(&self, from: StoreId, theirs: ClusterStanding) -> ClusterStanding {
+        rivals::yield_if_newer(&self.shared, &self.identity, from, theirs);
+        rivals::standing(&self.shared)
     }
 
     fn on_dial(&self, store: StoreId, answer: DialAnswer) {
@@ -233,7 +229,7 @@ impl transport::Handler for LinkHandler {
              there, then copy its directory again",
             dir.display()
         );
-        self.refuse_permanently(&reason);
+        next_start::refuse(&dir, &reason);
     }
 
     fn snapshot_sent(&self, region: RegionId, to: StoreId, ok: bool) {

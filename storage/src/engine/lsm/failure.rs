@@ -7,22 +7,28 @@ use crate::{Error, Result};
 /// Shared by everything that writes into one engine.
 #[derive(Default)]
 pub(super) struct EngineFailure {
-    reason: OnceLock<String>,
+    /// The text of the error, and whether it is about damaged files.
+    reason: OnceLock<(String, bool)>,
 }
 
 impl EngineFailure {
     pub(super) fn check(&self) -> Result<()> {
         match self.reason.get() {
-            Some(reason) => Err(Error::Engine(format!(
-                "writes are refused after an earlier failure: {reason}"
-            ))),
+            Some((reason, is_damage)) => {
+                let text = format!("writes are refused after an earlier failure: {reason}");
+                Err(match is_damage {
+                    true => Error::corrupt("database", text),
+                    false => Error::Engine(text),
+                })
+            }
             None => Ok(()),
         }
     }
 
     /// Records the error as the reason, unless there is an earlier one.
     pub(super) fn record(&self, error: Error) -> Error {
-        self.reason.get_or_init(|| error.to_string());
+        let is_damage = matches!(error, Error::Corrupt { .. });
+        self.reason.get_or_init(|| (error.to_string(), is_damage));
         error
     }
 }

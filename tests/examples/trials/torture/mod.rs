@@ -6,10 +6,12 @@
 //! | `matrix` | Does each feature with state outside the log keep its promise at each event? | [`matrix`] |
 //! | `queues` | How many jobs do many events lose? | [`endurance`] |
 //! | `outages` | How long do clients wait while a majority is healthy? | [`outages`] |
+//! | `accidents` | Does a lost, cloned or damaged disk lose a write, or start a second cluster? | [`accidents`] |
 //!
-//! All modes share [`nodes`]. [`workloads`] has the clients and checkers of features outside the log, and [`events`] what happens to the nodes.
+//! The first four modes share [`nodes`]. [`workloads`] has the clients and checkers of features outside the log, and [`events`] what happens to the nodes.
 //! With `--sharded`, each mode gets a cluster with a Region for each node, and [`shards`] moves their slots.
 
+mod accidents;
 mod accounts;
 mod check;
 mod crew;
@@ -52,6 +54,8 @@ enum Mode {
     Queues(endurance::Options),
     /// One node after the other is cut off, unheard, frozen or killed. Clients of the others must not wait for long.
     Outages(outages::Options),
+    /// Disks are lost, rolled back, cloned and damaged, and secrets and addresses change.
+    Accidents(accidents::Options),
 }
 
 pub(crate) fn run(options: &Options) -> ExitCode {
@@ -62,6 +66,7 @@ pub(crate) fn run(options: &Options) -> ExitCode {
         Some(Mode::Matrix(options)) => matrix::run(options, &dir),
         Some(Mode::Queues(options)) => endurance::run(options, &dir),
         Some(Mode::Outages(options)) => outages::run(options, &dir),
+        Some(Mode::Accidents(options)) => accidents::run(options, &dir),
     });
     match result {
         Ok(()) => {

@@ -66,7 +66,13 @@ pub fn describe(found: &[Finding]) -> String {
 
 /// Returns the findings about the whole cluster, and then about each node.
 pub fn of_cluster(shared: &Shared, reports: &Reports) -> Vec<Finding> {
-    let missing = reports.missing.iter().map(|(store, why)| match why {
+    // A node of another cluster reports nothing, and has a finding of its own.
+    let foreign = shared.regions.root().status().foreign;
+    let missing = reports
+        .missing
+        .iter()
+        .filter(|(store, _)| !foreign.contains(store));
+    let missing = missing.map(|(store, why)| match why {
         NoAnswer::Silent => finding(
             format!("Node {store} does not answer."),
             "Start it, or check the network and the cluster's secret; the log says why a link fails. If it is gone for good, remove it \

@@ -504,10 +504,9 @@ fn raft(facts: &InfoFacts, text: &mut Text) {
         "raft_rollback_version",
         version::rollback_version(facts.level).unwrap_or("none"),
     );
-    let identity = raft.identity.map(|number| format!("{number:016x}"));
     text.field(
         "raft_cluster_identity",
-        identity.as_deref().unwrap_or("none"),
+        crate::cluster::record::shown_identity(raft.identity),
     );
     text.field("raft_first_index", raft.first_index);
     text.field("raft_last_index", raft.last_index);

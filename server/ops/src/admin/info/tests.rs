@@ -37,6 +37,7 @@ fn facts() -> InfoFacts {
         is_cache: false,
         differing: Vec::new(),
         links: vec![LinkStatus {
+            is_rejected: false,
             store: StoreId(3),
             address: String::new(),
             connected: true,

@@ -62,7 +62,7 @@ pub static COMMANDS: &[AdminCommand] = &[
         .flags(OPERATOR)
         .waits_on_purpose(),
     row("raft.snapshot", 1, |call| Box::pin(snapshot(call))).flags(OPERATOR),
-    row("raft.backup", 1, |call| Box::pin(backup(call)))
+    row("raft.backup", -1, |call| Box::pin(backup(call)))
         .flags(OPERATOR)
         .waits_on_purpose(),
     row("raft.digest", -1, |call| Box::pin(digest(call))).flags(OPERATOR),
@@ -72,10 +72,22 @@ const fn row(name: &'static str, arity: i32, handler: AdminHandler) -> AdminComm
     AdminCommand::new(name, arity, Group::Cluster, handler)
 }
 
-/// RAFT.BACKUP: answers when the backup is written and checked.
+/// RAFT.BACKUP \[ADOPT\]: answers when the backup is written and checked. ADOPT makes no backup, but takes over the disputed series.
 async fn backup(call: AdminCall) -> CommandResult<BytesMut> {
-    let made = crate::transfer::backup::make_now(&call.shared).await;
-    let time = made.map_err(|error| CommandError::reply(format!("ERR {error:#}")))?;
+    let slices = call.slices();
+    let mut args = Args::new(&slices);
+    let adopts = args.flag("ADOPT");
+    args.finish()?;
+    let failed = |error: anyhow::Error| CommandError::reply(format!("ERR {error:#}"));
+    if adopts {
+        let count = crate::transfer::backup::adopt(&call.shared)
+            .await
+            .map_err(failed)?;
+        return encode(&call, |out| out.integer(count as i64));
+    }
+    let time = crate::transfer::backup::make_now(&call.shared)
+        .await
+        .map_err(failed)?;
     encode(&call, |out| out.bulk(time.as_bytes()))
 }
 

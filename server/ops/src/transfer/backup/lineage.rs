@@ -7,6 +7,9 @@
 //! * the `lineage` object of such a series names it, or
 //! * it has no such object, and fits into this node's past ([`is_predecessor`]).
 //!
+//! A copy of a cluster has the same lineage as its original. So when there is a sign of a copy, all series so far become *disputed*. The
+//! cluster neither continues nor deletes them, until the operator sends RAFT.BACKUP ADOPT.
+//!
 //! Each node keeps the lineage in a file, and merges it with the object of the current series ([`super::survey`]). So the lineage survives
 //! restarts, gaps and the replacement of all members. If it is lost anyway, old series are just not deleted.
 
@@ -32,7 +35,39 @@ const MAX_NAMES: usize = 1000;
 ///
 /// `found` wins, because a surviving node of a lost cluster may be taken into the new one, and bring its file along.
 pub(super) fn owns(lineage: &Lineage, series: &Series<'_>) -> bool {
-    lineage.own.contains(&series.name) && !lineage.found.contains(&series.name)
+    lineage.own.contains(&series.name)
+        && !lineage.found.contains(&series.name)
+        && !is_disputed(lineage, &series.name)
+}
+
+/// Whether a copy of this cluster, or its original, may write or need the series with this name.
+pub(super) fn is_disputed(lineage: &Lineage, name: &str) -> bool {
+    lineage
+        .disputes
+        .get(name)
+        .is_some_and(|count| count % 2 == 1)
+}
+
+/// Makes all series of this cluster disputed.
+pub(super) fn dispute_all(shared: &Shared) {
+    set_disputed(shared, true);
+}
+
+/// Ends all disputes. Returns the names of their series.
+pub(super) fn adopt_all(shared: &Shared) -> Vec<String> {
+    set_disputed(shared, false)
+}
+
+/// Returns the names of the series whose state has changed.
+fn set_disputed(shared: &Shared, wanted: bool) -> Vec<String> {
+    let mut next = known(shared);
+    let mut changed = next.own.clone();
+    changed.retain(|name| is_disputed(&next, name) != wanted);
+    for name in &changed {
+        *next.disputes.entry(name.clone()).or_default() += 1;
+    }
+    learn(shared, &next);
+    changed
 }
 
 /// The lineage that this node knows.
@@ -50,8 +85,13 @@ pub(super) fn recall(shared: &Shared) {
 /// Notes that this cluster writes `series`.
 pub(super) fn claim(shared: &Shared, series: &Series<'_>) {
     let own = vec![series.name.clone()];
-    let found = Vec::new();
-    learn(shared, &Lineage { own, found });
+    learn(
+        shared,
+        &Lineage {
+            own,
+            ..Lineage::default()
+        },
+    );
 }
 
 /// Adds `more` to this node's lineage.
@@ -75,8 +115,16 @@ pub(super) fn merge(one: &Lineage, other: &Lineage) -> Lineage {
         names.dedup();
         names.split_off(names.len().saturating_sub(MAX_NAMES))
     };
+    let own = union(&one.own, &other.own);
+    let mut disputes = one.disputes.clone();
+    for (name, count) in &other.disputes {
+        let known = disputes.entry(name.clone()).or_default();
+        *known = (*known).max(*count);
+    }
+    disputes.retain(|name, _| own.contains(name));
     Lineage {
-        own: union(&one.own, &other.own),
+        own,
+        disputes,
         found: union(&one.found, &other.found),
     }
 }

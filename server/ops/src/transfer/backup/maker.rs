@@ -20,7 +20,7 @@ use super::remote_snapshot::CheckpointSource;
 use super::repository::{Damaged, Unavailable};
 use super::series::{self, BackupId, Series};
 use super::survey::{self, Surveys};
-use super::{count_keys, describe, goes_on, lineage, of_region, open, time};
+use super::{claim, count_keys, describe, goes_on, lineage, of_region, open, time};
 
 /// A reader has one part of each layer in memory.
 const MAX_LAYERS: usize = 8;
@@ -127,14 +127,17 @@ fn prune(shared: &Shared, series: &Series<'_>, newest: BackupId) -> anyhow::Resu
     if series.backups()?.len() > 1 {
         series.put_lineage(&lineage::known(shared))?;
     }
-    series.prune(since_ms)?;
-    for ended in earlier {
-        if ended
-            .span_ms()?
-            .is_none_or(|(_, until_ms)| until_ms < since_ms)
-        {
-            ended.delete()?;
+    if claim::allows_pruning(shared, series)? {
+        series.prune(since_ms)?;
+        for ended in earlier {
+            if (ended.span_ms()?).is_none_or(|(_, until_ms)| until_ms < since_ms) {
+                ended.delete()?;
+            }
         }
+    } else {
+        tracing::info!(
+            "backup: the next backup deletes the old ones, once it is certain that no other cluster writes this series"
+        );
     }
     let oldest = series.backups()?.first().copied().unwrap_or(newest);
     if let Some((region, index)) = series.hole(oldest)? {
@@ -279,7 +282,7 @@ fn write(
 }
 
 /// The name of the series that this cluster writes. Blocks until the shipper knows it.
-fn own_series(shared: &Shared) -> anyhow::Result<String> {
+pub(super) fn own_series(shared: &Shared) -> anyhow::Result<String> {
     const NO_SERIES: &str = "the leader has not saved this log yet: see INFO persistence there";
     wait_for(shared, 1, |state, waited| match &state.log_error {
         Some(error) => (waited >= SERIES_LIMITS.0).then(|| Err(anyhow!("{error}"))),

@@ -8,6 +8,7 @@
 //! | object | content |
 //! |---|---|
 //! | SERIES`/head` | `Head`: how far the log is saved. A node replaces it at most once a second, so the log may reach further |
+//! | SERIES`/claim` | `Claim`: which leader writes the series. Replaced at each election |
 //! | SERIES`/lineage` | `Lineage`: which series its cluster has written. Replaced when a node knows more, and with each backup |
 //! | SERIES`/log/`FIRST`-`LAST | the data of these entries; empty for a change of members. Objects may overlap |
 //! | SERIES`/backups/`TIME`-`INDEX | `Manifest`, written when all its parts have been read back |
@@ -24,6 +25,7 @@
 //! | `series` | their names, and which of them are kept |
 //! | `layers` | writes and merges the records of backups |
 //! | `lineage`, `survey` | which series are this cluster's; what the others and the gaps mean for an operator |
+//! | `claim` | keeps a copy of the cluster out of its series |
 //! | `shipper`, `place` | the thread that saves the log; the end of a series, and how a node's log continues it |
 //! | `log`, `layout`, `cutter` | a Region's entries; which Regions there are; one moment of all of them |
 //! | `remote_snapshot` | the checkpoint of a Region that this node lacks |
@@ -31,6 +33,7 @@
 //! | [`restore`] | from objects to a data directory |
 //! | `task` | `--backup list`, `check` and `export` |
 
+mod claim;
 mod cutter;
 mod layers;
 mod layout;
@@ -62,6 +65,7 @@ use tokio::sync::oneshot;
 
 use log::RegionLog;
 use repository::Repository;
+use series::Series;
 pub use task::BackupTask;
 
 /// How often the threads check for work.
@@ -79,10 +83,18 @@ pub struct BackupThreads {
 
 /// Starts the threads. Wrong settings are an error; storage that does not answer is tried again.
 ///
-/// `is_vacant`: this node is an initial member, and has never taken part in a cluster.
-pub fn start(shared: &Arc<Shared>, is_vacant: bool) -> anyhow::Result<BackupThreads> {
+/// `is_vacant`: this node is an initial member, and has never taken part in a cluster. `has_moved`: all addresses of the cluster have
+/// changed, so it may be a copy.
+pub fn start(
+    shared: &Arc<Shared>,
+    is_vacant: bool,
+    has_moved: bool,
+) -> anyhow::Result<BackupThreads> {
     open(shared).context("backup-url")?;
     lineage::recall(shared);
+    if has_moved {
+        lineage::dispute_all(shared);
+    }
     let ((stop, stopped), (saved, log_saved)) = (bounded(0), bounded(1));
     let (own, own_stopped) = (Arc::clone(shared), stopped.clone());
     thread::Builder::new()
@@ -110,6 +122,30 @@ impl BackupThreads {
 
 /// Makes a backup on this node, leader or not. Returns its time.
 pub async fn make_now(shared: &Arc<Shared>) -> anyhow::Result<String> {
+    Ok(time::show(on_own_thread(shared, maker::make).await?))
+}
+
+/// Lets this cluster delete its disputed series when they expire. Returns how many of them exist.
+pub async fn adopt(shared: &Arc<Shared>) -> anyhow::Result<usize> {
+    on_own_thread(shared, |shared| {
+        let (repository, name) = (&open(shared)?, maker::own_series(shared)?);
+        let current = Series { repository, name };
+        survey::check(shared, &current)?;
+        let adopted = lineage::adopt_all(shared);
+        let earlier = survey::check(shared, &current)?;
+        Ok(earlier
+            .iter()
+            .filter(|it| adopted.contains(&it.name))
+            .count())
+    })
+    .await
+}
+
+/// Does blocking work for a command.
+async fn on_own_thread<T: Send + 'static>(
+    shared: &Arc<Shared>,
+    work: fn(&Shared) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     ensure!(
         shared.store.config.load().backup.is_on(),
         "backups are off: start the nodes with backup-url"
@@ -120,8 +156,8 @@ pub async fn make_now(shared: &Arc<Shared>) -> anyhow::Result<String> {
     let (own, (done, made)) = (Arc::clone(shared), oneshot::channel());
     thread::Builder::new()
         .name("backup".into())
-        .spawn(move || drop(done.send(maker::make(&own))))?;
-    Ok(time::show(made.await??))
+        .spawn(move || drop(done.send(work(&own))))?;
+    made.await?
 }
 
 fn open(shared: &Shared) -> anyhow::Result<Repository> {

@@ -9,9 +9,9 @@ use machine::framing;
 use prost::Message;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::peer_storage::bootstrap::FIRST_INDEX;
-use storage::proto::backup::{Cut, Head, Lineage, Manifest};
+use storage::proto::backup::{Claim, Cut, Head, Lineage, Manifest};
 
-use super::repository::{Damaged, Repository, readable};
+use super::repository::{Damaged, Repository, Unavailable, readable};
 use super::{of_region, time};
 
 /// A folder named by its start and its cluster, such as `20260301T143000.000123456Z-` and 32 hexadecimal digits.
@@ -187,6 +187,25 @@ impl<'r> Series<'r> {
             .map(drop)
     }
 
+    /// Empty if only versions that know no claims have written the series, or if it cannot be read, as with a retired encryption key.
+    pub(super) fn claim(&self) -> anyhow::Result<Claim> {
+        match self.repository.get(&self.path("claim")) {
+            Err(error) if error.is::<Unavailable>() => Err(error),
+            bytes => Ok(Claim::decode(bytes.unwrap_or_default())?),
+        }
+    }
+
+    pub(super) fn put_claim(&self, claim: &Claim) -> anyhow::Result<()> {
+        self.repository
+            .put(&self.path("claim"), &claim.encode_to_vec())
+            .map(drop)
+    }
+
+    /// If two clusters have written the series, the last moment before that. Later objects may mix their data.
+    pub(super) fn ended_ms(&self) -> anyhow::Result<Option<u64>> {
+        Ok(Some(self.claim()?.ended_ms).filter(|ended_ms| *ended_ms > 0))
+    }
+
     /// The backups, the oldest first.
     pub(super) fn backups(&self) -> anyhow::Result<Vec<BackupId>> {
         let pairs = self.pairs("backups")?.into_iter();
@@ -210,7 +229,10 @@ impl<'r> Series<'r> {
     pub(super) fn span_ms(&self) -> anyhow::Result<Option<(u64, u64)>> {
         let (backups, head) = (self.backups()?, self.head()?);
         let ends = backups.first().zip(backups.last());
-        Ok(ends.map(|(first, last)| (first.unix_ms, last.unix_ms.max(head.until_ms))))
+        let limit_ms = self.ended_ms()?.unwrap_or(u64::MAX);
+        let span = ends
+            .map(|(first, last)| (first.unix_ms, last.unix_ms.max(head.until_ms).min(limit_ms)));
+        Ok(span.filter(|(first_ms, _)| *first_ms <= limit_ms))
     }
 
     pub(super) fn put_entries(
@@ -399,6 +421,7 @@ impl<'r> Series<'r> {
         }
         self.prune_regions(&[], 0)?;
         self.repository.delete(&self.path("head"))?;
+        self.repository.delete(&self.path("claim"))?;
         self.repository.delete(&self.path("lineage"))
     }
 

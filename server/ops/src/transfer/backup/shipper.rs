@@ -9,6 +9,7 @@
 //! | the leader's log begins after the head | it waits for such a follower. If none helps, it begins a new series |
 //! | the node is removed | it helps after a second, because it may be the only one with the older entries, and is about to be stopped |
 //! | nothing is written | the head only records that time passes, and is written less often |
+//! | a copy of the cluster has written the series | the leader begins a new series: see [`super::claim`] |
 //! | the node stops | it saves what is left, because it may be the last one |
 //!
 //! In a sharded cluster "the leader" is the Root's. It saves the logs of all Regions and a cut through them. It reads the logs that it
@@ -25,6 +26,7 @@ use storage::ids::Term;
 use storage::proto::backup::{Cut, EntryStamp, Lineage};
 use storage::proto::command::Request;
 
+use super::claim::{Access, Claimant};
 use super::cutter::{self, Cutter};
 use super::place::{Proposed, SeriesPosition};
 use super::repository::Repository;
@@ -46,10 +48,10 @@ const LAST_CUT_LIMIT: Duration = Duration::from_secs(2);
 /// The body of the thread. `is_vacant`: this node is an initial member, and had never taken part in a cluster when it started.
 pub(super) fn run(shared: &Shared, is_vacant: bool, stopped: &Receiver<()>) {
     let mut warned: Option<Instant> = None;
-    let mut cutter = Cutter::default();
+    let (mut cutter, mut claimant) = (Cutter::default(), Claimant::default());
     // Opened again after each failure: the credentials may be new.
     while let Err(error) = open(shared).and_then(|repository| {
-        Shipper::new(shared, &repository, &mut cutter, is_vacant).run(stopped)
+        Shipper::new(shared, &repository, &mut cutter, &mut claimant, is_vacant).run(stopped)
     }) {
         // An election is no fault of the backups. They become late if it lasts.
         if !error.is::<raftstore::Error>() {
@@ -99,6 +101,7 @@ struct Shipper<'a> {
     shared: &'a Shared,
     repository: &'a Repository,
     cutter: &'a mut Cutter,
+    claimant: &'a mut Claimant,
     is_vacant: bool,
     /// The current series. The leader has one only if its log continues it.
     place: Option<SeriesPosition<'a>>,
@@ -118,12 +121,14 @@ impl<'a> Shipper<'a> {
         shared: &'a Shared,
         repository: &'a Repository,
         cutter: &'a mut Cutter,
+        claimant: &'a mut Claimant,
         is_vacant: bool,
     ) -> Self {
         Self {
             shared,
             repository,
             cutter,
+            claimant,
             is_vacant,
             place: None,
             role: ShipperRole::default(),
@@ -164,6 +169,7 @@ impl<'a> Shipper<'a> {
             leads: status.leader == Some(self.shared.store.id),
             conf_ver: status.epoch.conf_ver,
         };
+        self.claimant.has_followed |= status.leader.is_some() && !role.leads;
         if role == self.role {
             return;
         }
@@ -215,7 +221,7 @@ impl<'a> Shipper<'a> {
     fn lead(&mut self, is_first: bool) -> anyhow::Result<()> {
         if self.place.is_none() {
             self.shared.backups.state.lock().saved_ms = 0;
-            self.place = self.take_over()?;
+            self.place = self.take_over(true)?;
         }
         if is_first {
             // A full disk may refuse it, and the log must be saved all the same.
@@ -230,13 +236,18 @@ impl<'a> Shipper<'a> {
     }
 
     /// The series that this log continues, or a new one. `None` while a follower may still close the gap.
-    fn take_over(&mut self) -> anyhow::Result<Option<SeriesPosition<'a>>> {
+    ///
+    /// After a change of the claim, it looks at the series again if it `may_repeat`.
+    fn take_over(&mut self, may_repeat: bool) -> anyhow::Result<Option<SeriesPosition<'a>>> {
         let shared = self.shared;
         shared.regions.root().barrier().wait()?;
         let Some(mut place) = SeriesPosition::find(shared, self.repository, self.is_vacant)? else {
-            return self.begin(self.new_series()?, self.found()?).map(Some);
+            return self.begin(self.new_series("")?, self.found()?).map(Some);
         };
-        let has_log = place.last.is_some() || place.read_end(shared)?;
+        // A copy of the cluster may have the entry that the head names, but not those that its original has saved since.
+        let has_log = place.last.is_some() && self.claimant.has_followed
+            || place.read_end(shared)?
+            || place.last.is_some();
         if place.last.is_some() {
             // Another node may have saved entries that are still on their way here.
             for region in shared
@@ -249,7 +260,11 @@ impl<'a> Shipper<'a> {
                 region.barrier().wait()?;
             }
             if place.continues_regions(shared)? {
-                return Ok(Some(place));
+                return match access(shared, self.claimant, self.role, &place)? {
+                    Access::JustClaimed | Access::Lost if may_repeat => self.take_over(false),
+                    Access::Granted | Access::JustClaimed => Ok(Some(place)),
+                    Access::Denied | Access::Lost => Ok(None),
+                };
             }
         }
         if !has_log && place.head.index == 0 && place.series.backups()?.is_empty() {
@@ -278,19 +293,26 @@ impl<'a> Shipper<'a> {
             "backup: the Raft log does not continue the series {}. The time since the end of that series cannot be restored",
             place.series.name
         );
-        let mut series = self.new_series()?;
-        // It must sort last, even after a clock was ahead.
-        if series.name <= place.series.name {
-            series.name = place.series.name.replace("Z-", "ZZ-");
+        if place.is_contradicted(shared)? {
+            // Only a leader's log is complete.
+            propose_entry(shared)?;
+            lineage::dispute_all(shared);
         }
-        self.begin(series, Vec::new()).map(Some)
+        self.begin(self.new_series(&place.series.name)?, Vec::new())
+            .map(Some)
     }
 
-    fn new_series(&self) -> anyhow::Result<Series<'a>> {
+    /// A series that sorts after `previous`, even if a clock was ahead.
+    fn new_series(&self, previous: &str) -> anyhow::Result<Series<'a>> {
         let cluster = self.shared.store.cluster_id;
         let now_ms = self.shared.store.time.unix_now_ms();
         let random = identity::random_u64()?;
-        Ok(Series::new(self.repository, cluster, now_ms, random))
+        let mut series = Series::new(self.repository, cluster, now_ms, random);
+        if *series.name <= *previous {
+            // A copy of the cluster must not arrive at the same name.
+            series.name = previous.replace("Z-", &format!("Z{:06}Z-", random % 1_000_000));
+        }
+        Ok(series)
     }
 
     /// The names of all series, if this cluster has begun empty and has none of its own yet.
@@ -309,7 +331,14 @@ impl<'a> Shipper<'a> {
         let place = SeriesPosition::start(self.shared, series)?;
         propose_entry(self.shared)?;
         let own = vec![place.series.name.clone()];
-        let all = lineage::merge(&lineage::known(self.shared), &Lineage { own, found });
+        let all = lineage::merge(
+            &lineage::known(self.shared),
+            &Lineage {
+                own,
+                found,
+                ..Lineage::default()
+            },
+        );
         place.series.put_lineage(&all)?;
         lineage::learn(self.shared, &all);
         Ok(place)
@@ -384,6 +413,13 @@ impl<'a> Shipper<'a> {
             return Ok(());
         };
         let (shared, writes_head) = (self.shared, self.role.leads || self.helps);
+        if matches!(
+            access(shared, self.claimant, self.role, place)?,
+            Access::Denied | Access::Lost
+        ) {
+            self.place = None;
+            return Ok(());
+        }
         let is_wanted = shared.backups.state.lock().wanted_ms > place.head.until_ms;
         let pause = if is_wanted {
             Duration::ZERO
@@ -409,6 +445,7 @@ impl<'a> Shipper<'a> {
 
     /// Saves what is left, when the node stops.
     fn finish(&mut self) -> anyhow::Result<()> {
+        self.follow_role();
         let Some(mut place) = SeriesPosition::find(self.shared, self.repository, self.is_vacant)?
         else {
             return Ok(());
@@ -419,10 +456,17 @@ impl<'a> Shipper<'a> {
         if place.last.is_some() && place.needs_cut(self.shared) {
             self.take_last_cut(&place);
         }
-        if place.last.is_some() && place.continues_regions(self.shared)? {
+        if place.last.is_some()
+            && place.continues_regions(self.shared)?
+            && matches!(
+                access(self.shared, self.claimant, self.role, &place)?,
+                Access::Granted | Access::JustClaimed
+            )
+        {
             place.save_logs(self.shared, |_| Ok(()))?;
             place.save_cuts(&mut self.cutter.unsaved)?;
             place.write_head()?;
+            Claimant::release(self.shared, &place.series)?;
         }
         Ok(())
     }
@@ -515,6 +559,20 @@ impl<'a> Shipper<'a> {
             tracing::info!("backup: saving the log works again");
         }
     }
+}
+
+/// Whether a node in this role may write into the series now.
+fn access(
+    shared: &Shared,
+    claimant: &mut Claimant,
+    role: ShipperRole,
+    place: &SeriesPosition<'_>,
+) -> anyhow::Result<Access> {
+    if !role.leads {
+        return Claimant::as_follower(&place.series, role.term);
+    }
+    let notice = idle_pause(Duration::MAX, interval(shared)) + interval(shared) + RETRY_INTERVAL;
+    claimant.as_leader(shared, place, role.term, notice)
 }
 
 /// Whether a follower checks on the leader each second: until the leader has saved an entry of its term, or if the follower is removed.

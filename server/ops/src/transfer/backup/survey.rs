@@ -81,11 +81,13 @@ pub(super) fn check<'r>(shared: &Shared, current: &Series<'r>) -> anyhow::Result
         gaps: gaps.len(),
         other_series: others.len(),
         lost_cluster: most_likely_lost(&known, &others)?.map(|lost| of_lost_cluster(shared, lost)),
+        disputed: of_disputes(&known, &others),
         last_gap: gaps.last().map(HistoryGap::warning),
     };
     let before = std::mem::replace(&mut shared.backups.state.lock().survey, survey.clone());
     for (warning, before) in [
         (survey.lost_cluster, before.lost_cluster),
+        (survey.disputed, before.disputed),
         (survey.last_gap, before.last_gap),
     ] {
         if let Some(warning) = warning.filter(|warning| before.as_ref() != Some(warning)) {
@@ -113,6 +115,12 @@ pub(super) fn remarks<'r>(series: &Series<'r>, all: &[Series<'r>]) -> anyhow::Re
     let (lineage, mut remarks) = (series.lineage()?.unwrap_or_default(), Vec::new());
     if all.iter().any(|other| lineage.found.contains(&other.name)) {
         remarks.push("its cluster began empty, beside the backups of another one".to_owned());
+    }
+    if let Some(ended_ms) = series.ended_ms()? {
+        let moment = time::show(ended_ms);
+        remarks.push(format!(
+            "two clusters wrote it after {moment}, so a restore ends there"
+        ));
     }
     let first = series.backups()?.first().copied();
     let gap = gaps(&lineage, all, series)?.pop();
@@ -146,7 +154,7 @@ impl HistoryGap {
     fn warning(&self) -> Warning {
         Warning {
             problem: format!("The backups have a gap: {} cannot be restored.", self.moments()),
-            advice: "After RAFT.RECOVER that is normal. Otherwise no node had kept the log for that long. Make sure that every node \
+            advice: "That is normal after RAFT.RECOVER, or if the cluster was moved or copied. Otherwise no node had kept the log for that long. Make sure that every node \
                 has backup-url and reaches it. To survive longer outages, raise raft-log-retention."
                 .to_owned(),
             since_ms: self.until_ms,
@@ -210,6 +218,22 @@ fn most_likely_lost<'a, 'r>(
         newest = newest.or(Some(series));
     }
     Ok(newest)
+}
+
+fn of_disputes(known: &Lineage, others: &[Series<'_>]) -> Option<Warning> {
+    let newest = others
+        .iter()
+        .rfind(|it| lineage::is_disputed(known, &it.name))?;
+    Some(Warning {
+        problem: format!(
+            "The series up to {} are not deleted, because a copy of this cluster, or its original, may still use them.",
+            newest.name
+        ),
+        advice: "If a copy runs, give it a backup-url of its own. Then send RAFT.BACKUP ADOPT to the original. If this cluster was only \
+            moved, or has lost writes, send RAFT.BACKUP ADOPT to it."
+            .to_owned(),
+        since_ms: None,
+    })
 }
 
 fn of_lost_cluster(shared: &Shared, lost: &Series<'_>) -> Warning {

@@ -94,6 +94,7 @@ impl<'r> SeriesPosition<'r> {
         let known = lineage::known(shared);
         let (mut own, mut likely, mut failure) = (None, None, None);
         let mut all = Series::of_cluster(repository, shared.store.cluster_id)?;
+        all.retain(|series| !lineage::is_disputed(&known, &series.name));
         while let Some(series) = all.pop() {
             let is_own = lineage::owns(&known, &series);
             let was_found = known.found.contains(&series.name);
@@ -117,6 +118,14 @@ impl<'r> SeriesPosition<'r> {
     /// Whether the series ends before this node's log begins. Another node may have the entries in between.
     pub(super) fn is_before_log(&self, shared: &Shared) -> bool {
         self.head.index > 0 && !RegionLog::root(shared).is_kept(self.head.index)
+    }
+
+    /// Whether the series has an entry that this node's log should have, but lacks. Another history has then written it.
+    pub(super) fn is_contradicted(&self, shared: &Shared) -> anyhow::Result<bool> {
+        match self.last {
+            None => Ok(self.head.index > 0 && !self.is_before_log(shared)),
+            Some(_) => self.is_contradicted_in_regions(shared),
+        }
     }
 
     /// Reads the head. True if another node has written it since the last time.

@@ -50,6 +50,15 @@ impl SeriesPosition<'_> {
             .try_fold(true, |all, region| Ok(all && self.continues(region)?))
     }
 
+    /// Like [`Self::is_contradicted`], for the Regions besides the Root.
+    pub(super) fn is_contradicted_in_regions(&self, shared: &Shared) -> anyhow::Result<bool> {
+        RegionLog::others(shared)?
+            .iter()
+            .try_fold(false, |any, log| {
+                Ok(any || log.is_kept(saved_index(&self.head, log.id)) && !self.continues(log)?)
+            })
+    }
+
     /// A power cut in the weaker fsync modes may have taken saved entries, and others have their indexes now.
     fn continues(&self, log: &RegionLog<'_>) -> anyhow::Result<bool> {
         let index = saved_index(&self.head, log.id);

@@ -82,7 +82,9 @@ pub(super) fn choose<'r>(
         let head = series.head()?;
         match RestoreCandidate::of(series.clone())? {
             Some(candidate) => candidates.push(candidate),
-            None if head.backup_ms > 0 => lost = lost.max(Some((head.until_ms, series.url(url)))),
+            None if head.backup_ms > 0 && series.ended_ms()?.is_none() => {
+                lost = lost.max(Some((head.until_ms, series.url(url))))
+            }
             None => {}
         }
     }

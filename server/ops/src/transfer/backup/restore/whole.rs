@@ -37,7 +37,7 @@ pub(in crate::transfer::backup) fn rebuild(
     let repository = Repository::open(url, &settings.backup)?.with_long_retries();
     let has_cofounders = !settings.backup.restore.is_empty() && settings.cluster_peers.len() > 1;
     let (series, last_ms) = choice::choose(&repository, url, asked_ms, has_cofounders)?;
-    let goal = Goal::find(&series, asked_ms, last_ms)?;
+    let goal = Goal::find(&series, asked_ms.or(series.ended_ms()?), last_ms)?;
     let job = Job {
         order: super::order(url, settings),
         series: &series,
