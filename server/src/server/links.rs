@@ -20,13 +20,10 @@ use storage::proto::store::StoreAddress;
 use storage::snapshot::SnapshotSource;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use transport::{Transport, TransportConfig, TransportOptions};
+use transport::{Transport, TransportConfig, TransportOptions, UNKNOWN_ADDRESS};
 
 use super::{current_thread_runtime, reload};
 use handler::LinkHandler;
-
-/// The transport accepts connections only from nodes for which it has an address. This one has no port, so it is never dialed.
-const UNKNOWN_ADDRESS: &str = "an unknown address";
 
 /// The thread that runs the links to other nodes. Nothing on it waits for the data or the disk, so heartbeats flow whatever clients make
 /// the node do.
@@ -73,6 +70,7 @@ impl LinkThread {
         let members = router.status().members;
         let addresses = AddressBook {
             configured: settings.cluster_peers.clone(),
+            own_line: settings.store_id(),
             former,
         };
         let mut config = transport_config(&settings, identity, &members, &addresses)?;
@@ -131,6 +129,8 @@ fn transport_config(
 struct AddressBook {
     /// The directive `cluster-peers`.
     configured: Vec<PeerAddress>,
+    /// The id of this node's line in it.
+    own_line: StoreId,
     /// Stored addresses that must not be dialed: see [`former_addresses`].
     former: BTreeSet<String>,
 }
@@ -140,26 +140,35 @@ impl AddressBook {
     /// may have moved alone, or all at once. A node that has joined and knows no members yet uses the addresses that it was given.
     fn of(&self, members: &Members) -> Vec<(StoreId, String)> {
         let of_member = |member: &Member| {
-            let peer = self
-                .configured
-                .iter()
-                .find(|peer| peer.store_id == member.store);
-            let configured = peer.map(PeerAddress::bus_address);
-            let stored = former_addresses::stored(member).and_then(|address| {
-                match self.former.contains(&address) {
-                    true => configured.is_none().then(|| UNKNOWN_ADDRESS.to_owned()),
-                    false => Some(address),
-                }
-            });
             let store = member.store;
-            configured
-                .into_iter()
-                .chain(stored)
-                .map(move |address| (store, address))
+            let addresses = self.of_member(member, members).into_iter();
+            addresses.map(move |address| (store, address))
         };
         let of_seed = |seed: &StoreAddress| (StoreId(seed.store_id), bus_address(seed));
         let known = members.list.iter().flat_map(of_member);
         known.chain(members.seeds.iter().map(of_seed)).collect()
+    }
+
+    fn of_member(&self, member: &Member, members: &Members) -> Vec<String> {
+        let configured = |is_wanted: &dyn Fn(StoreId) -> bool| -> Vec<String> {
+            let lines = self
+                .configured
+                .iter()
+                .filter(|peer| is_wanted(peer.store_id));
+            lines.map(PeerAddress::bus_address).collect()
+        };
+        let mut addresses = configured(&|line| line == member.store);
+        match former_addresses::stored(member) {
+            Some(stored) if !self.former.contains(&stored) => addresses.push(stored),
+            // A node that has replaced another one keeps the other's line. The handshake shows which line that is.
+            Some(_) if addresses.is_empty() => {
+                addresses =
+                    configured(&|line| line != self.own_line && members.get(line).is_none());
+                addresses.extend(addresses.is_empty().then(|| UNKNOWN_ADDRESS.to_owned()));
+            }
+            _ => {}
+        }
+        addresses
     }
 }
 

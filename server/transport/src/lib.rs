@@ -136,7 +136,7 @@ pub use auth::{ProcessId, Rejection};
 pub use forward::{ForwardError, ForwardResult};
 pub use forward_serve::LinkRoom;
 pub use meeting::ClusterStanding;
-pub use options::{StartError, TransportConfig, TransportOptions};
+pub use options::{StartError, TransportConfig, TransportOptions, UNKNOWN_ADDRESS};
 pub use progress::SnapshotProgress;
 
 use directory::{LinkDirectory, PeerLinks};

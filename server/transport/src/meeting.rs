@@ -23,7 +23,7 @@ pub struct ClusterStanding {
     pub cluster_id: [u8; 16],
     /// Its settled identity, if it has one.
     pub identity: Option<u64>,
-    /// From the dialer: the member that it expects at the address, unless that member has never taken part.
+    /// The member that the node takes the other side for, if any.
     pub expected_member: Option<StoreId>,
     /// Whether the node knows a leader, so that the cluster has a quorum.
     pub has_leader: bool,

@@ -12,6 +12,9 @@ use storage::ids::StoreId;
 use thiserror::Error;
 use tracing::warn;
 
+/// The address of a node that may connect to this one, but cannot be dialed.
+pub const UNKNOWN_ADDRESS: &str = "an unknown address";
+
 /// A shorter secret can be guessed by an attacker who has recorded one handshake.
 const SECRET_ADVISED_BYTES: usize = 16;
 
@@ -165,7 +168,8 @@ impl TransportConfig {
                 .rsplit_once(':')
                 .filter(|(host, _)| !host.is_empty())
                 .map(|(_, port)| port);
-            if !port.is_some_and(|port| port.parse::<u16>().is_ok_and(|port| port != 0)) {
+            let is_valid = port.is_some_and(|port| port.parse::<u16>().is_ok_and(|port| port != 0));
+            if !is_valid && address != UNKNOWN_ADDRESS {
                 return Err(StartError::Peers(format!(
                     "{address:?} of node {store} is not host:port"
                 )));

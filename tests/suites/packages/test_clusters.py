@@ -1,5 +1,6 @@
 """Three containers, through restarts and lost volumes."""
 
+import signal
 from functools import partial
 
 from cluster import Cluster, has_voters, raft_field
@@ -59,6 +60,42 @@ def test_two_lost_volumes_wait_for_the_operator(engine: Engine) -> None:
         engine.until("it votes", partial(has_voters, survivor, voters))
     cluster.await_voters()
     cluster.check_data()
+
+
+def test_a_container_with_a_truncated_log_repairs_itself(engine: Engine) -> None:
+    cluster = Cluster(engine)
+    node = cluster.nodes[0]
+    volume = node.mounts["/data"]
+    with cluster.load():
+        cluster.await_writes()
+        engine.stop(node, signal.SIGKILL)
+        (volume / "raft/0.jnl").write_bytes(b"")
+        cluster.start(node)
+        assert engine.wait(node) == 1
+        assert "raft/0.jnl" in engine.log(node).read_text()
+        node.environment = node.environment | {"TINYKV_SELF_REPAIR": "yes"}
+        cluster.start(node)
+        cluster.await_voters()
+    cluster.check_data()
+    assert cluster.ids() == ["4", "2", "3"]
+    assert (volume / "damaged/kv").is_dir()
+
+
+def test_a_survivor_keeps_its_data_beside_a_second_cluster(engine: Engine) -> None:
+    cluster = Cluster(engine)
+    cluster.check_data()
+    survivor, *lost = cluster.nodes
+    engine.stop(survivor)
+    for node in lost:
+        cluster.lose_volume(node)
+    cluster.start(*lost)
+    engine.until("the second cluster serves", lambda: ask(lost[0], "SET", "second", "cluster") == "OK")
+    cluster.start(survivor)
+    # The script restarts the server once, because another node leads.
+    engine.until("it has restarted", lambda: engine.log(survivor).read_text().partition("with --join")[2].count("another cluster") > 1)
+    engine.until("it is recovered", lambda: ask(survivor, "RAFT.RECOVER", "LOSE-WRITES") == "OK")
+    engine.until("it has the data", lambda: ask(survivor, "SISMEMBER", "written", "first") == 1)
+    assert [engine.wait(node) for node in lost] == [1, 1]
 
 
 def test_a_second_container_does_not_remove_a_node_that_runs(engine: Engine) -> None:

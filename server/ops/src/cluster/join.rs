@@ -64,8 +64,9 @@ impl From<JoinError> for anyhow::Error {
     }
 }
 
-/// Part of a member's error reply for an id that another node has, or had.
-const GIVEN_BEFORE: &str = "was given before";
+/// Parts of a member's error replies: for an id that another node has or had, and for an address that another id has. That id may be from
+/// an earlier attempt of this node.
+const ID_REFUSALS: [&str; 2] = ["was given before", "already: remove it first"];
 
 /// Tries the addresses of `join` in turn until one answers. It is safe to repeat after a crash: a node at the same address gets the same
 /// id, as long as it has received nothing.
@@ -130,7 +131,8 @@ fn ask_one(settings: &Settings, tls: &Tls, address: &str) -> Result<Joined, Join
     let reply = match add(member, settings, settings.node_id, &own) {
         // With `cluster-peers`, `node-id` only selects this node's line. So let the cluster assign another id.
         Err(JoinError::ForGood(error))
-            if !settings.cluster_peers.is_empty() && error.to_string().contains(GIVEN_BEFORE) =>
+            if !settings.cluster_peers.is_empty()
+                && ID_REFUSALS.iter().any(|it| error.to_string().contains(it)) =>
         {
             add(member, settings, 0, &own)?
         }

@@ -21,6 +21,10 @@ const FILE: &str = "members";
 /// Time between two checks whether the membership has changed.
 const INTERVAL: Duration = Duration::from_secs(1);
 
+/// The same for the first seconds of a process, in which a new node learns its identity and the members.
+const EARLY_INTERVAL: Duration = Duration::from_millis(20);
+const EARLY_PERIOD: Duration = Duration::from_secs(5);
+
 /// The contents of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct MemberRecord {
@@ -144,7 +148,8 @@ pub async fn keep_current(shared: &Arc<Shared>) -> Infallible {
                 }
             }
         }
-        beat::next(INTERVAL).await;
+        let is_early = shared.store.started.elapsed() < EARLY_PERIOD;
+        beat::next(if is_early { EARLY_INTERVAL } else { INTERVAL }).await;
     }
 }
 

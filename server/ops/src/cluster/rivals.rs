@@ -1,13 +1,14 @@
-//! Stops the newer of two clusters that both have a quorum, and that claim the same nodes.
+//! Keeps two clusters that claim the same nodes from both serving.
 //!
-//! Nodes that have lost their disks bootstrap a second cluster if they cannot reach the first. If the first one still has a quorum, both
-//! serve clients until they can reach each other again. So a leader asks for a [meeting](transport::Transport::meet) with each member that
-//! rejects its connections, or that has another identity. A node then yields to the other side if that side is older and has a leader, and
+//! Nodes that have lost their disks bootstrap a second cluster if they cannot reach the first. So a leader asks for a
+//! [meeting](transport::Transport::meet) with each member that rejects its connections, or that has another identity. The other side is a
+//! *rival* if it has another identity and a leader, and
 //!
 //! * both have the same cluster id, and so were bootstrapped with the same configuration, or
-//! * the other side expects a member at this node's address, and this node has that member's id or has always been alone.
+//! * it takes this node for one of its members, and this node has that member's id or line in `cluster-peers`, or has always been alone.
 //!
-//! A side without a leader stops nobody. Neither does a cluster that dials a wrong address for a node that it is adding.
+//! A node yields to an older rival, and exits. Beside a newer one, it serves only while its own Root has a leader. A side without a leader
+//! stops nobody. Neither does a cluster that dials a wrong address for a node that it is adding.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,6 +23,13 @@ use super::identity::Identity;
 use super::next_start;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The age of a rival, compared with this node's cluster.
+#[derive(Debug, PartialEq, Eq)]
+enum Rival {
+    Older,
+    Newer,
+}
 
 /// On the Root's leader, asks for the meetings.
 pub async fn run(shared: &Arc<Shared>, identity: &Identity) -> Infallible {
@@ -39,59 +47,82 @@ pub async fn run(shared: &Arc<Shared>, identity: &Identity) -> Infallible {
                 continue;
             }
             let member = status.members.get(link.store);
-            let own = ClusterStanding {
-                expected_member: member.filter(|it| it.has_joined()).map(|it| it.store),
-                ..standing(shared)
-            };
+            let own = standing(
+                shared,
+                member.filter(|it| it.has_joined()).map(|it| it.store),
+            );
             if let Some(theirs) = transport.meet(link.store, own).await {
-                yield_if_newer(shared, identity, link.store, theirs);
+                on_standing(shared, identity, link.store, theirs);
             }
         }
     }
 }
 
-/// What this node tells about its cluster.
-pub fn standing(shared: &Shared) -> ClusterStanding {
+/// Handles a meeting that node `from` has asked for. Returns this node's answer.
+pub fn answer(
+    shared: &Shared,
+    identity: &Identity,
+    from: StoreId,
+    theirs: ClusterStanding,
+) -> ClusterStanding {
+    on_standing(shared, identity, from, theirs);
+    // Replaced members have new ids, but keep their lines. So only the lines show that both sides come from one list.
+    let settings = shared.store.config.load();
+    let has_same_lines = theirs.expected_member == Some(settings.store_id())
+        && settings
+            .cluster_peers
+            .iter()
+            .any(|line| line.store_id == from);
+    standing(shared, has_same_lines.then_some(from))
+}
+
+fn standing(shared: &Shared, expected_member: Option<StoreId>) -> ClusterStanding {
     ClusterStanding {
         cluster_id: shared.store.cluster_id,
         identity: shared.store.cluster_identity.settled(),
-        expected_member: None,
+        expected_member,
         has_leader: shared.regions.root().leader().is_some(),
     }
 }
 
-/// Ends the process permanently if this node must yield to the cluster of node `other`.
-pub fn yield_if_newer(
-    shared: &Shared,
-    identity: &Identity,
-    other: StoreId,
-    theirs: ClusterStanding,
-) {
-    let members = shared.regions.root().members();
-    let was_always_alone = members.list.len() == 1 && members.conf_ver <= 1;
-    let expects_this_node =
-        (theirs.expected_member).is_some_and(|member| member == identity.store || was_always_alone);
-    if !is_superseded(standing(shared), theirs, expects_this_node)
-        || identity.has_recovered_from(&theirs.cluster_id)
-    {
+fn on_standing(shared: &Shared, identity: &Identity, other: StoreId, theirs: ClusterStanding) {
+    if identity.has_recovered_from(&theirs.cluster_id) {
         return;
     }
-    next_start::refuse(
-        &shared.store.config.load().dir,
-        &format!(
-            "node {other} belongs to an older cluster that has a quorum, and this node belongs to a second cluster that has taken the \
-             place of some of its members, probably after they lost their disks. This node's data is untouched, and contains the \
-             writes that the second cluster has accepted. To add this machine to the older cluster, remove the lost member there \
-             with RAFT.NODE REMOVE, and use an empty dir and --join host:port of node {other}"
+    let (settings, members) = (
+        shared.store.config.snapshot(),
+        shared.regions.root().members(),
+    );
+    let is_this_node = |member: StoreId| {
+        [identity.store.get(), settings.node_id].contains(&member.get())
+            || members.list.len() == 1 && members.conf_ver <= 1
+    };
+    let is_expected = theirs.expected_member.is_some_and(is_this_node);
+    match rival(standing(shared, None), theirs, is_expected) {
+        None => {}
+        Some(Rival::Newer) => shared.store.cluster_identity.note_rival_leader(),
+        Some(Rival::Older) => next_start::refuse(
+            &settings.dir,
+            &format!(
+                "node {other} belongs to an older cluster that has a quorum, and this node belongs to a second cluster that has taken \
+                 the place of some of its members, probably after they lost their disks. This node's data is untouched, and contains \
+                 the writes that the second cluster has accepted. To add this machine to the older cluster, remove the lost member \
+                 there with RAFT.NODE REMOVE, and use an empty dir and --join host:port of node {other}"
+            ),
         ),
-    )
+    }
 }
 
-fn is_superseded(own: ClusterStanding, theirs: ClusterStanding, expects_this_node: bool) -> bool {
-    let identities = theirs.identity.zip(own.identity);
-    identities.is_some_and(|(theirs, own)| theirs < own)
-        && theirs.has_leader
-        && (expects_this_node || theirs.cluster_id == own.cluster_id)
+/// `is_expected`: the other side takes this node for one of its members.
+fn rival(own: ClusterStanding, theirs: ClusterStanding, is_expected: bool) -> Option<Rival> {
+    let (own_identity, their_identity) = own.identity.zip(theirs.identity)?;
+    let has_claim = is_expected || theirs.cluster_id == own.cluster_id;
+    let age = if their_identity < own_identity {
+        Rival::Older
+    } else {
+        Rival::Newer
+    };
+    (theirs.has_leader && has_claim && their_identity != own_identity).then_some(age)
 }
 
 #[cfg(test)]
@@ -99,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_older_cluster_with_a_leader_and_a_claim_stops_a_node() {
+    fn a_rival_has_another_identity_a_leader_and_a_claim() {
         let cluster = |id, identity, has_leader| ClusterStanding {
             cluster_id: [id; 16],
             identity,
@@ -107,20 +138,16 @@ mod tests {
             has_leader,
         };
         let own = cluster(1, Some(5), true);
-        for (theirs, expects_this_node, stops) in [
-            (cluster(1, Some(4), true), false, true),
-            (cluster(2, Some(4), true), true, true),
-            (cluster(2, Some(4), true), false, false),
-            (cluster(1, Some(4), false), true, false),
-            (cluster(1, Some(5), true), true, false),
-            (cluster(1, Some(6), true), true, false),
-            (cluster(1, None, true), true, false),
+        for (theirs, is_expected, found) in [
+            (cluster(1, Some(4), true), false, Some(Rival::Older)),
+            (cluster(2, Some(4), true), true, Some(Rival::Older)),
+            (cluster(1, Some(6), true), true, Some(Rival::Newer)),
+            (cluster(2, Some(4), true), false, None),
+            (cluster(1, Some(4), false), true, None),
+            (cluster(1, Some(5), true), true, None),
+            (cluster(1, None, true), true, None),
         ] {
-            assert_eq!(
-                is_superseded(own, theirs, expects_this_node),
-                stops,
-                "{theirs:?}"
-            );
+            assert_eq!(rival(own, theirs, is_expected), found, "{theirs:?}");
         }
     }
 }

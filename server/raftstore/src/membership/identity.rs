@@ -33,7 +33,7 @@ use crate::time::clock::Now;
 /// A node is reported after this many messages in a row with another identity. A single one may be a late message from before the agreement.
 const MESSAGES_TO_REPORT: u32 = 3;
 
-/// A node stays outvoted for this long after the last message of the other cluster's leader.
+/// A node stays outvoted for this long after the last sign of the other cluster's leader.
 const OUTVOTED_MS: u64 = 5_000;
 
 /// The low bits of an identity are random. The others are the Unix time in ms, so the older of two clusters has the smaller identity.
@@ -50,6 +50,8 @@ pub struct SharedIdentity(Arc<IdentityState>);
 struct IdentityState {
     /// The number, with the flag [`SETTLED`].
     bits: AtomicU64,
+    /// For how much longer another cluster is taken to have a leader.
+    rival_leader_ms: AtomicU64,
     is_outvoted: AtomicBool,
 }
 
@@ -57,6 +59,11 @@ impl SharedIdentity {
     /// The identity, if it is settled. An older cluster has a smaller one.
     pub fn settled(&self) -> Option<u64> {
         self.get().filter(|it| it.is_settled).map(|it| it.number)
+    }
+
+    /// Records that another cluster, which claims this node, has a leader now.
+    pub fn note_rival_leader(&self) {
+        self.0.rival_leader_ms.store(OUTVOTED_MS, Ordering::Relaxed);
     }
 
     /// `None` if the node has none yet.
@@ -86,8 +93,6 @@ pub(crate) struct Identities {
     adopted_in: u64,
     /// The number of messages in a row with another identity, by sender.
     foreign: BTreeMap<StoreId, u32>,
-    /// For how much longer the other cluster is taken to have a leader.
-    foreign_leader_ms: u64,
     /// The nodes of another cluster that have just asked for a vote, or sent a heartbeat.
     unanswered: BTreeSet<StoreId>,
 }
@@ -114,10 +119,15 @@ impl Peer {
     /// Called once a tick.
     pub(crate) fn tick_identity(&mut self) {
         if self.is_root() {
-            let left_ms = &mut self.identities.foreign_leader_ms;
-            *left_ms = left_ms.saturating_sub(self.config.tick_ms);
-            let is_outvoted = *left_ms > 0 && self.raw.raft.leader_id == 0;
-            (self.config.identity.0.is_outvoted).store(is_outvoted, Ordering::Relaxed);
+            let shared = &self.config.identity.0;
+            let count_down = |left_ms: u64| left_ms.checked_sub(self.config.tick_ms);
+            let left = (shared.rival_leader_ms).fetch_update(
+                Ordering::Relaxed,
+                Ordering::Relaxed,
+                count_down,
+            );
+            let is_outvoted = left.is_ok() && self.raw.raft.leader_id == 0;
+            shared.is_outvoted.store(is_outvoted, Ordering::Relaxed);
         }
     }
 
@@ -154,7 +164,7 @@ impl Peer {
                 self.identities.unanswered.insert(sender);
             }
             if is_foreign_leader {
-                self.identities.foreign_leader_ms = OUTVOTED_MS;
+                self.config.identity.note_rival_leader();
             }
         }
         true

@@ -175,8 +175,7 @@ impl transport::Handler for LinkHandler {
     }
 
     fn on_meeting(&self, from: StoreId, theirs: ClusterStanding) -> ClusterStanding {
-        rivals::yield_if_newer(&self.shared, &self.identity, from, theirs);
-        rivals::standing(&self.shared)
+        rivals::answer(&self.shared, &self.identity, from, theirs)
     }
 
     fn on_dial(&self, store: StoreId, answer: DialAnswer) {

@@ -194,7 +194,10 @@ impl Site {
             let has_keys = !is_memory_only || field(&info, "memory_only_keys")? == "memory";
             let is_member = number("raft_members")? == count
                 && number("raft_voters")? + number("raft_observers")? == count;
-            (has_keys && is_member).then(|| ask(*node, "DBSIZE"))?
+            let knows_all = addresses
+                .iter()
+                .all(|it| info.contains(&format!("address={it},")));
+            (has_keys && is_member && knows_all).then(|| ask(*node, "DBSIZE"))?
         };
         until("the cluster is whole", || {
             self.nodes.iter_mut().for_each(supervise);
