@@ -260,8 +260,15 @@ pub const EXACT_STREAMS: Level = Level(17);
 /// From here on geospatial searches find places on the antimeridian, and at the highest latitude.
 pub const ANTIMERIDIAN: Level = Level(17);
 
-/// From here on the random identity of a cluster can become final, also if an earlier release has bootstrapped the cluster.
+/// From here on every cluster has an identity, also if an earlier release has bootstrapped it.
 pub const CLUSTER_IDENTITY: Level = Level(17);
+
+/// From here on a request may carry `rename-command` for its scripts.
+pub const RENAMES_IN_SCRIPTS: Level = Level(17);
+
+/// From here on rules may allow SENTINEL, WAITAOF is in `@blocking`, HEXPIRE may run when memory is full, and FT.ADD changes an index only
+/// for a user who may read all its keys.
+pub const EXACT_PERMISSIONS: Level = Level(17);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -261,6 +261,21 @@ fn an_open_engine_fails_when_one_of_its_files_is_deleted() {
 }
 
 #[test]
+fn a_read_that_finds_a_damaged_table_fails_the_engine() {
+    let dir = filled(&LsmOptions::kv());
+    let table = largest_table(dir.path());
+    let mut bytes = fs::read(&table).unwrap();
+    bytes[100] ^= 4;
+    fs::write(&table, bytes).unwrap();
+    let engine = LsmEngine::open(dir.path(), LsmOptions::kv()).unwrap();
+    assert!(engine.view().scan(b"", b"").any(|pair| pair.is_err()));
+    assert!(matches!(
+        engine.check(),
+        Err(storage::Error::Corrupt { .. })
+    ));
+}
+
+#[test]
 fn a_compaction_that_finds_a_damaged_table_names_it_and_fails_the_engine() {
     let dir = filled(&LsmOptions::kv());
     let table = largest_table(dir.path());

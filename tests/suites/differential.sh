@@ -9,12 +9,15 @@
 . "$(dirname "$0")/lib.sh"
 
 need_newer_servers
+need_redis_py
 begin_tests
 
 count=${1:-200000} seed=${2:-1221} cluster_count=${3:-12500}
 if short_form "most commands: 10,000 instead of 200,000, and 1,000 instead of 12,500 on three nodes"; then
     count=${1:-10000} cluster_count=${3:-1000}
 fi
+
+"$PYTHON" "$ROOT/tests/suites/command_table.py" "$TINYKV_BIN" "$REDIS8" || fail "flags or ACL categories differ from Redis 8.8"
 
 for other in "$REDIS8" "$VALKEY9"; do
     name=$(basename "$other")

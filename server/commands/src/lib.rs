@@ -40,7 +40,6 @@ pub mod positions;
 mod reply;
 pub mod sample;
 pub mod scan;
-pub mod secrets;
 pub mod spec;
 pub mod spread;
 pub mod table;

@@ -76,6 +76,9 @@ pub enum ItemFailure {
 /// A test of a command's arguments, the name first.
 pub type ArgsTest = fn(&[&[u8]]) -> bool;
 
+/// See [`Traits::redefines_index`].
+pub type RedefinesIndex = fn(&storage::dataset::Txn<'_>, &[&[u8]]) -> bool;
+
 /// See [`Traits::adds_labels`].
 pub type LabelsTest = fn(&[&[u8]], has_labels: bool) -> bool;
 
@@ -96,6 +99,8 @@ pub struct Traits {
     pub follows_elements: bool,
     /// Whether it also uses the keys that its values [link](crate::links) to.
     pub follows_links: Option<ArgsTest>,
+    /// Whether it would change the definition of the search index that it names. Its user then needs access to all keys of that index.
+    pub redefines_index: Option<RedefinesIndex>,
     /// It creates a missing time series with the rules of `ts-compaction-policy`.
     pub takes_default_rules: bool,
     /// Whether it may add to the index of labels, given whether its first key has labels.
@@ -166,6 +171,7 @@ impl Traits {
         takes: None,
         follows_elements: false,
         follows_links: None,
+        redefines_index: None,
         takes_default_rules: false,
         adds_labels: None,
         query: None,
@@ -275,6 +281,12 @@ impl<H: Copy> Command<H> {
     pub const fn takes_default_rules(mut self) -> Self {
         self.traits.takes_default_rules = true;
         self.follows_links()
+    }
+
+    /// See [`Traits::redefines_index`].
+    pub const fn redefines_index(mut self, test: RedefinesIndex) -> Self {
+        self.traits.redefines_index = Some(test);
+        self
     }
 
     /// See [`Traits::adds_labels`].

@@ -29,6 +29,7 @@ use crate::request::framing;
 use crate::script::called::{AllCalled, Called};
 use crate::script::caller::Caller;
 use crate::script::long_run::LongRun;
+use crate::script::renames::Renames;
 use crate::script::{self, LongReadPolicy};
 
 /// A data command with its arguments.
@@ -69,6 +70,8 @@ pub struct ApplyContext<'r> {
     pub applied_users: &'r ArcSwap<Users>,
     /// The name of the request's user; empty for `default`.
     pub user: &'r [u8],
+    /// The request's [`Renames`], if it has any.
+    pub renames: Option<&'r bytes::Bytes>,
     /// A script calls the command.
     pub in_script: bool,
     /// Other replicas execute the entry too.
@@ -98,6 +101,8 @@ pub struct ReadEffects {
     pub tracking_client: TrackingClient,
     /// The user who runs scripts.
     pub caller: Caller,
+    /// The names by which scripts call commands.
+    pub renames: Renames,
     /// The databases that scripts may select.
     pub databases: DbCount,
     /// A script calls the command.
@@ -344,7 +349,7 @@ impl<'a> Call<'a> {
         out: &mut Writer<'_>,
     ) -> storage::Result<()> {
         let mut cursor = self.cursor();
-        if self.uses_index()
+        if (self.uses_index() || self.redefines_index(txn))
             && let Err(error) = self.prepare_search(txn, context)
         {
             return answer(out, |_| Err(error));
@@ -426,6 +431,15 @@ impl<'a> Call<'a> {
                 answer(out, |_| Err(CommandError::SYNTAX))
             }
         }
+    }
+
+    /// Whether it is a write to a document that would also change the definition of its index.
+    #[inline]
+    fn redefines_index(&self, txn: &Txn<'_>) -> bool {
+        let test = self.command.traits.redefines_index;
+        test.is_some_and(|test| {
+            txn.level() >= storage::level::EXACT_PERMISSIONS && test(txn, self.args)
+        })
     }
 
     /// Lets a search or a query see the entry's earlier writes, and checks its user.

@@ -143,6 +143,7 @@ impl Machine {
                 users: &self.users,
                 applied_users: &self.applied_users,
                 user: &[],
+                renames: None,
                 in_script: false,
                 has_other_members: header.has_other_members,
                 is_of_primary: false,

@@ -90,6 +90,7 @@ pub use request::{QuestionKind, RequestKind};
 pub use script::called::{AllCalled, CommandFigures, error_code};
 pub use script::caller::Caller;
 pub use script::long_run::{LongRead, LongRun, RunningScript};
+pub use script::renames::Renames;
 pub use script::runnable::{declares_no_writes, shuns_cluster, source_of};
 pub use script::undo::is_undone;
 pub use script::{LongReadPolicy, most_fuel};
@@ -718,6 +719,7 @@ impl Execution<'_, '_> {
             lack: request.lack(),
             databases: DbCount::of(request),
             user: &request.user,
+            renames: Some(&request.renames),
             invalidations: self
                 .context
                 .invalidations

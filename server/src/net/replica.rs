@@ -10,6 +10,7 @@ use bytes::{Buf, BytesMut};
 use commands::number::parse_i64;
 use futures_util::future::LocalBoxFuture;
 use machine::backlog::BacklogReader;
+use node::client::permissions::until_deliverable;
 use node::client::read_ahead::Socket;
 use node::client::runner::{note_received, note_sent};
 use node::services::Shared;
@@ -47,6 +48,7 @@ async fn replicate(
             Err(_) => send(shared, client, socket, b"\n").await?,
         }
     };
+    until_deliverable(shared, client, std::future::ready(())).await;
     send(shared, client, socket, transfer.head.as_bytes()).await?;
     if let Some(mut file) = transfer.file {
         // It has just been written, so reading it does not wait for the disk.
@@ -67,7 +69,7 @@ async fn replicate(
     let (input, mut output) = tokio::io::split(socket);
     // Without a time limit: a replica reads nothing while it loads its copy. `listen` notices one that is gone.
     let sending = async {
-        while let Some(bytes) = stream.next().await {
+        while let Some(bytes) = until_deliverable(shared, client, stream.next()).await {
             send(shared, client, &mut output, &bytes).await?;
         }
         Ok(())

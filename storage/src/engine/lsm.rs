@@ -339,6 +339,7 @@ impl LsmEngine {
     fn view_now(&self) -> LsmView {
         let _opening = self.opening.read();
         LsmView {
+            failure: Arc::clone(&self.failure),
             snapshot: self.database.snapshot(),
             keyspace: self.keyspace.clone(),
             gaps: self.gaps.clone(),
@@ -452,7 +453,9 @@ impl Reader for LsmEngine {
             Some(time) => time(&mut read),
             None => read(),
         }
-        Ok(found.map_err(engine_error)?.map(detached))
+        Ok(found
+            .map_err(|error| self.failure.of_read(error))?
+            .map(detached))
     }
 
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
@@ -577,6 +580,7 @@ struct LsmView {
     snapshot: Snapshot,
     keyspace: Keyspace,
     gaps: Option<Arc<Gaps>>,
+    failure: Arc<EngineFailure>,
 }
 
 impl LsmView {
@@ -599,6 +603,11 @@ impl LsmView {
         } else {
             return Box::new(std::iter::empty());
         };
+        let failure = Arc::clone(&self.failure);
+        let read_pair = move |pair: fjall::Guard| {
+            let (key, value) = pair.into_inner().map_err(|error| failure.of_read(error))?;
+            Ok((key.into(), value.into()))
+        };
         match backwards {
             true => Box::new(pairs.rev().map(read_pair)),
             false => Box::new(pairs.map(read_pair)),
@@ -615,17 +624,12 @@ fn detached(record: fjall::Slice) -> Bytes {
     }
 }
 
-fn read_pair(pair: fjall::Guard) -> Result<(Bytes, Bytes)> {
-    let (key, value) = pair.into_inner().map_err(engine_error)?;
-    Ok((key.into(), value.into()))
-}
-
 impl Reader for LsmView {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         Ok(self
             .snapshot
             .get(&self.keyspace, key)
-            .map_err(engine_error)?
+            .map_err(|error| self.failure.of_read(error))?
             .map(detached))
     }
 

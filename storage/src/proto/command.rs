@@ -215,6 +215,12 @@ pub struct Request {
     /// the leader proposes nothing for this time; 0 resumes. Never in the log
     #[prost(uint32, optional, tag = "70")]
     pub stop_ms: ::core::option::Option<u32>,
+    /// rename-command for its scripts: see machine::script::renames
+    #[prost(bytes = "bytes", tag = "101")]
+    pub renames: ::prost::bytes::Bytes,
+    /// of a blocking command: `user` was allowed to run it with these users. 0: not known
+    #[prost(uint64, tag = "102")]
+    pub users_version: u64,
     /// only between two nodes: the sender's settled identity, or 0
     #[prost(fixed64, tag = "100")]
     pub cluster_identity: u64,

@@ -12,6 +12,7 @@ mod load;
 mod node;
 mod output;
 mod program;
+mod proxies;
 
 use std::time::{Duration, Instant};
 
@@ -21,6 +22,7 @@ pub use digests::{have_equal_digests, wait_for_equal_digests};
 pub use load::{Load, Verdict};
 pub use node::{CLUSTER_SECRET, Cluster, Server, free_port};
 pub use program::{build_program, program};
+pub use proxies::{Proxies, Rule};
 
 /// How long anything may take on a busy machine.
 pub const TIMEOUT: Duration = Duration::from_secs(60);

@@ -359,6 +359,11 @@ pub struct Cluster {
 impl Cluster {
     /// Three nodes, with these options besides those that make them a cluster; returns when each knows a leader.
     pub fn start(options: &[&str]) -> Self {
+        Self::start_with(options, |_, _| Vec::new())
+    }
+
+    /// The same, with options for single nodes. `own_options` gets a node's index in `nodes`, and the bus port that the others dial.
+    pub fn start_with(options: &[&str], own_options: impl Fn(usize, u16) -> Vec<String>) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
         let peers: Vec<String> = (1..)
@@ -379,6 +384,7 @@ impl Cluster {
                 ];
                 all.extend(own.map(ToString::to_string));
                 all.push(peers.join(","));
+                all.extend(own_options(id - 1, port + BUS_OFFSET));
                 let node = dir.path().join(format!("node-{id}"));
                 Server::spawn(port, node, all, Vec::new())
             })

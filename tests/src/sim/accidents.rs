@@ -39,6 +39,7 @@ impl World {
         for &store in stores {
             self.wipe(store);
             self.node(store).is_foreign = true;
+            self.node(store).fuse.clear();
         }
         stores.iter().for_each(|store| self.restart(*store));
     }

@@ -105,6 +105,8 @@ fn a_clone_from_an_earlier_snapshot_leaves_the_series_to_its_original() {
     assert_eq!(restored_keys(&url, &series), ["of the original"]);
     back_up(&original);
     assert_eq!(field(&original, "backup_series"), series);
+    let refusal = clone.client().text(&["RAFT.BACKUP", "ADOPT"]);
+    assert!(refusal.contains("this cluster is a copy"), "{refusal}");
 }
 
 #[test]
@@ -114,6 +116,7 @@ fn a_cluster_whose_addresses_have_all_changed_keeps_its_old_series_until_it_adop
     let options = [
         ["--backup-url", &url],
         ["--election-hold-ms", "30000"],
+        ["--backup-log-interval", "1"],
         KEEP_NOTHING,
     ];
     let mut cluster = Cluster::start(options.as_flattened());
@@ -141,10 +144,9 @@ fn a_cluster_whose_addresses_have_all_changed_keeps_its_old_series_until_it_adop
     }
     assert_eq!(restored_keys(&url, &old), ["key"]);
 
-    assert_eq!(
-        cluster.nodes[0].client().text(&["RAFT.BACKUP", "ADOPT"]),
-        "1"
-    );
+    until("the old series has been quiet", || {
+        (cluster.nodes[0].client().text(&["RAFT.BACKUP", "ADOPT"]) == "1").then_some(())
+    });
     back_up(&cluster.nodes[1]);
     assert_eq!(files(&url), [Path::new(&url).join(new)]);
 }

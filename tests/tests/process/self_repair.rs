@@ -1,6 +1,8 @@
 //! With `self-repair`, a member whose files are damaged replaces itself, but only if that is safe.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpListener;
 
 use tempfile::TempDir;
 use tests::process::{CLUSTER_SECRET, Cluster, Server, free_port, until};
@@ -158,4 +160,36 @@ fn a_repair_that_was_interrupted_after_the_removal_is_finished_even_without_the_
     node.set_option(REPAIR[0], "no");
     node.start_again();
     wait_until_repaired(node, 4);
+}
+
+/// A new member knows the cluster's identity and its leader before it knows the other members.
+#[test]
+fn a_member_that_lists_no_nodes_is_no_proof_of_the_removal() {
+    let mut cluster = cluster_with_key();
+    let identity = cluster.nodes[0]
+        .client()
+        .info("raft", "raft_cluster_identity");
+    cluster.nodes.iter_mut().for_each(Server::kill);
+    let mock =
+        TcpListener::bind(("127.0.0.1", cluster.nodes[0].port())).expect("the port of the member");
+    std::thread::spawn(move || {
+        let info = format!("raft_cluster_identity:{identity}\r\nraft_leader_id:3\r\n");
+        for mut stream in mock.incoming().flatten() {
+            let mut request = [0; 256];
+            while let Ok(bytes @ 1..) = stream.read(&mut request) {
+                let _ = match String::from_utf8_lossy(&request[..bytes]).contains("INFO") {
+                    true => write!(stream, "${}\r\n{info}\r\n", info.len()),
+                    false => write!(stream, "-CLUSTERDOWN no leader\r\n"),
+                };
+            }
+        }
+    });
+    let node = &cluster.nodes[2];
+    fs::write(node.dir().join("repair"), "removing").expect("written");
+    let said = node.refuses_to_start_again();
+    assert!(
+        said.contains("CLUSTERDOWN") && said.contains("untouched"),
+        "{said}"
+    );
+    assert!(node.dir().join("kv").is_dir());
 }

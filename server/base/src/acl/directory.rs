@@ -8,9 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use commands::docs;
+use commands::spec::Flags;
 use parking_lot::Mutex;
 use storage::dataset::StoredUsers;
-use storage::level::{Level, NEWEST, SAFEGUARDS};
+use storage::ids::DbIndex;
+use storage::level::{EXACT_PERMISSIONS, Level, NEWEST, SAFEGUARDS};
 use tokio::sync::watch;
 
 use super::log::AclLog;
@@ -29,6 +31,8 @@ pub struct CommandDirectory {
     last_change: Mutex<Option<StoredUsers>>,
     /// By the commands' own names, whatever `rename-command` says.
     commands: BTreeMap<&'static str, Profile>,
+    /// The profiles that differ below [`EXACT_PERMISSIONS`].
+    former: BTreeMap<&'static str, Profile>,
     /// The refusals, for ACL LOG.
     pub log: AclLog,
     /// Why a [`StartupOrder`](super::StartupOrder) given at this start was not carried out, and what to do.
@@ -39,12 +43,16 @@ impl CommandDirectory {
     /// The `configured` users apply until there are replicated ones.
     pub fn new(configured: Users, commands: impl IntoIterator<Item = Profile>) -> Self {
         warn_of_unknown_names(&Users::default(), configured.iter());
-        let commands = commands
-            .into_iter()
-            .map(|command| (command.spec.name, command));
+        let named = |command: Profile| (command.spec.name, command);
+        let commands: BTreeMap<_, _> = commands.into_iter().map(named).collect();
         Self {
             newest: watch::Sender::new(Arc::new(configured)),
-            commands: commands.collect(),
+            former: commands
+                .values()
+                .filter_map(Profile::former)
+                .map(named)
+                .collect(),
+            commands,
             ..Self::default()
         }
     }
@@ -102,6 +110,27 @@ impl CommandDirectory {
         self.newest.subscribe()
     }
 
+    /// Whether `user` may run a request. False for an unknown command.
+    pub fn allows(&self, user: &User, args: &[&[u8]], db: DbIndex) -> bool {
+        (self.command(args)).is_some_and(|command| user.check(command, args, db).is_ok())
+    }
+
+    /// Whether `after` may still read everything that `before` could.
+    pub fn keeps_reads(&self, before: &User, after: &User) -> bool {
+        let reads = || {
+            self.commands
+                .values()
+                .filter(|it| it.spec.flags.has(Flags::READONLY))
+        };
+        let is_kept = |old: &Selector| {
+            after
+                .selectors()
+                .iter()
+                .any(|new| new.keeps_reads(old, reads()))
+        };
+        after.is_unrestricted() || before.selectors().iter().all(is_kept)
+    }
+
     /// The command or subcommand that a request asks for.
     pub fn command(&self, args: &[&[u8]]) -> Option<&Profile> {
         self.command_at(args, NEWEST)
@@ -111,7 +140,9 @@ impl CommandDirectory {
     pub fn command_at(&self, args: &[&[u8]], level: Level) -> Option<&Profile> {
         let find = |words: &[&[u8]]| {
             let name = words.join(&b'|').to_ascii_lowercase();
-            self.commands.get(std::str::from_utf8(&name).ok()?)
+            let name = std::str::from_utf8(&name).ok()?;
+            let former = self.former.get(name).filter(|_| level < EXACT_PERMISSIONS);
+            former.or_else(|| self.commands.get(name))
         };
         let command = find(args.get(..1)?)?;
         // Versions up to SAFEGUARDS find all their subcommands at any level.

@@ -22,6 +22,7 @@ mod log;
 mod orders;
 mod profile;
 mod selector;
+mod sentinel;
 #[cfg(test)]
 mod tests;
 mod user;

@@ -5,7 +5,11 @@ use std::ops::Range;
 use commands::docs::{self, CATEGORIES};
 use commands::key_specs::Place;
 use commands::spec::{Group, Spec};
-use storage::level::{Level, MODULES, PAGED_TYPES, SAFEGUARDS, SEARCH, UNKNOWN_DENIALS, USERS};
+use storage::level::{
+    EXACT_PERMISSIONS, Level, MODULES, PAGED_TYPES, SAFEGUARDS, SEARCH, UNKNOWN_DENIALS, USERS,
+};
+
+use super::sentinel;
 
 /// Rules may name these commands with any subcommand, whether it exists here or not, so that ACL files of Redis load. The list is frozen:
 /// all members since [`USERS`] read exactly these names, and stored rules must stay readable. A new command needs no line here.
@@ -92,6 +96,14 @@ impl Profile {
         }
     }
 
+    /// The profile that members below [`EXACT_PERMISSIONS`] have, if it differs.
+    pub(super) fn former(&self) -> Option<Self> {
+        (self.spec.name == "waitaof").then(|| Self {
+            categories: self.categories & !category_bit("@blocking").unwrap_or(0),
+            ..*self
+        })
+    }
+
     /// Whether the command has keys. Shard channels take the positions of keys, but are not keys.
     pub(super) fn has_keys(&self) -> bool {
         !self.spec.keys.is_none() && self.spec.group != Group::PubSub
@@ -137,7 +149,10 @@ pub(super) fn category_bit(name: &str) -> Option<u32> {
 
 /// Whether a rule may name this command or `container|subcommand`.
 pub(super) fn is_command(name: &str) -> bool {
-    docs::of(name).is_some() || is_among(&ELSEWHERE, name) || is_among(&OF_VALKEY, name)
+    docs::of(name).is_some()
+        || is_among(&ELSEWHERE, name)
+        || is_among(&OF_VALKEY, name)
+        || sentinel::is_command(name)
 }
 
 /// Whether this names no category or command here, but could on another server.
@@ -170,6 +185,9 @@ pub(super) fn level_of_rule(name: &str) -> Level {
     ) {
         return PAGED_TYPES;
     }
+    if is_among(&[sentinel::NAME], name) {
+        return EXACT_PERMISSIONS;
+    }
     if name == "@search" {
         return SEARCH;
     }
@@ -189,5 +207,5 @@ fn is_among(names: &[&str], name: &str) -> bool {
 
 /// Whether a command has subcommands. Every such command has HELP.
 pub(super) fn is_container(name: &str) -> bool {
-    docs::of(&format!("{name}|help")).is_some()
+    docs::of(&format!("{name}|help")).is_some() || name == sentinel::NAME
 }

@@ -8,6 +8,7 @@ use storage::level::{Level, SAFEGUARDS, UNKNOWN_DENIALS, USERS};
 use super::databases::Databases;
 use super::error::{Denial, Mistake};
 use super::profile::{self, Channels, KeyAccess, Profile};
+use super::sentinel;
 
 const EVERYTHING: &[u8] = b"*";
 
@@ -228,13 +229,7 @@ impl Selector {
         if let Some(databases) = &self.databases {
             databases.check(command, args, db)?;
         }
-        let rule = self
-            .commands
-            .iter()
-            .rfind(|rule| rule.concerns(command, args));
-        if !rule.map_or(self.all_commands, |rule| rule.allows)
-            && !command.spec.flags.has(Flags::NO_AUTH)
-        {
+        if !self.allows_command(command, args) && !command.spec.flags.has(Flags::NO_AUTH) {
             return Err(Denial::Command);
         }
         if command.has_keys() && !self.has_all_keys() {
@@ -245,6 +240,47 @@ impl Selector {
             .channel_positions(args)
             .find(|&at| !self.allows_channel(args[at], is_pattern));
         refused.map_or(Ok(()), |at| Err(Denial::Channel(at)))
+    }
+
+    fn allows_command(&self, command: &Profile, args: &[&[u8]]) -> bool {
+        let rule = self
+            .commands
+            .iter()
+            .rfind(|rule| rule.concerns(command, args));
+        rule.map_or(self.all_commands, |rule| rule.allows)
+    }
+
+    /// Whether this subcommand of SENTINEL, in lower case, is allowed. `None` if no rule names SENTINEL.
+    pub(super) fn allows_sentinel(&self, subcommand: &str) -> Option<bool> {
+        let mut rules = self
+            .commands
+            .iter()
+            .filter(|rule| rule.name == sentinel::NAME);
+        rules.clone().next()?;
+        let rule = rules.rfind(|rule| match &rule.target {
+            RuleTarget::FirstArgument(first) => first == subcommand,
+            _ => true,
+        });
+        Some(rule.map_or(self.all_commands, |rule| rule.allows))
+    }
+
+    /// Whether this selector has the readable keys and the databases of `before`, and each of these commands that `before` has.
+    pub(super) fn keeps_reads<'p>(
+        &self,
+        before: &Self,
+        mut commands: impl Iterator<Item = &'p Profile>,
+    ) -> bool {
+        let is_readable = |pattern: &[u8]| {
+            let mut own = self.keys.iter().filter(|(_, access)| access.read);
+            own.any(|(own, _)| own == pattern || own == EVERYTHING)
+        };
+        let is_kept = |command: &Profile| {
+            let args: Vec<_> = command.spec.name.split('|').map(str::as_bytes).collect();
+            self.allows_command(command, &args) || !before.allows_command(command, &args)
+        };
+        (before.keys.iter()).all(|(pattern, access)| !access.read || is_readable(pattern))
+            && (self.databases.is_none() || self.databases == before.databases)
+            && commands.all(is_kept)
     }
 
     fn check_keys(&self, command: &Profile, args: &[&[u8]]) -> Result<(), Denial> {
@@ -287,7 +323,7 @@ impl Selector {
     }
 
     /// Whether a channel is allowed. A pattern of PSUBSCRIBE must equal one of the selector's patterns exactly.
-    pub(super) fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
+    fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.channels.iter().any(|allowed| {
             allowed == EVERYTHING
                 || if is_pattern {
@@ -309,6 +345,7 @@ impl Selector {
             .iter()
             .map(|rule| match rule.target {
                 RuleTarget::Unknown => UNKNOWN_DENIALS,
+                _ if !rule.allows && rule.name == sentinel::NAME => UNKNOWN_DENIALS,
                 // Members that lack a command or a category can still read that it is forbidden.
                 _ if !rule.allows && !rule.full_name().contains('|') => {
                     profile::level_of_rule(&rule.name).min(UNKNOWN_DENIALS)

@@ -133,3 +133,45 @@ fn requirepass_applies_until_the_default_user_has_passwords() {
     assert!(accepts(&users, "", b"required") && accepts(&users, "", b"second"));
     assert!(!accepts(&users, "changed", b"changed") && !users.is_open(""));
 }
+
+#[test]
+fn rules_may_name_the_subcommands_of_sentinel() {
+    for (rules, masters, failover) in [
+        ("+@all", None, None),
+        ("-@all +sentinel|masters", Some(true), Some(false)),
+        ("+@all -sentinel|failover", Some(true), Some(false)),
+        ("+sentinel|masters -sentinel", Some(false), Some(false)),
+        ("-sentinel (+sentinel)", Some(true), Some(true)),
+    ] {
+        let mut users = Users::default();
+        set(&mut users, b"u", rules).expect(rules);
+        let verdicts = ["masters", "failover"].map(|it| users.of_request(b"u").allows_sentinel(it));
+        assert_eq!(verdicts, [masters, failover], "{rules}");
+    }
+    assert!(set(&mut Users::default(), b"u", "+sentinel|nonsense").is_err());
+}
+
+proptest::proptest! {
+    #[test]
+    fn a_saved_file_loads_the_same_users(
+        selectors in proptest::collection::vec(
+            proptest::collection::vec(r"(~|%R~|%W~|&|\+select\|)[a()*\\#+-]{0,3}|[+-](get|@read|config\|get)|db=1", 0..5),
+            1..4,
+        ),
+    ) {
+        let mut users = Users::default();
+        for (number, rules) in selectors.iter().enumerate() {
+            let selector = format!("({})", rules.join(" "));
+            let rules = if number == 0 { rules } else { &vec![selector] };
+            for rule in rules {
+                // Invalid rules change nothing.
+                let _ = users.set(b"u", &[rule.as_bytes()], ChannelsDefault::None, "");
+            }
+        }
+        let lines = |users: &Users| users.iter().map(|user| user.describe()).collect::<Vec<_>>();
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, lines(&users).join(&b'\n')).expect("written");
+        let loaded = Users::of_file(&file.path().to_string_lossy(), ChannelsDefault::All);
+        proptest::prop_assert_eq!(loaded.as_ref().map(lines), Ok(lines(&users)));
+    }
+}

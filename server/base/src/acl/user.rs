@@ -246,11 +246,13 @@ impl User {
             .any(|it| it.may_read(key) && it.check(command, args, db).is_ok())
     }
 
-    /// Whether the user may stay subscribed to a channel or pattern.
-    pub fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
-        self.selectors
+    /// Whether the user may run this subcommand of SENTINEL, in lower case. `None` if no rule names SENTINEL.
+    pub fn allows_sentinel(&self, subcommand: &str) -> Option<bool> {
+        let verdicts = self
+            .selectors
             .iter()
-            .any(|selector| selector.allows_channel(name, is_pattern))
+            .filter_map(|it| it.allows_sentinel(subcommand));
+        verdicts.reduce(|one, other| one || other)
     }
 
     /// The flags of ACL GETUSER.

@@ -68,7 +68,9 @@ impl Users {
         let (mut users, mut mistakes) = (BTreeMap::new(), Vec::new());
         for (label, words) in lines {
             let (&name, rules) = words.split_first().unwrap_or((&(b"" as &[u8]), &[]));
-            match User::new(name, channels).with_rules(rules, channels) {
+            let rules = with_whole_selectors(rules);
+            let rules: Vec<&[u8]> = rules.iter().map(Vec::as_slice).collect();
+            match User::new(name, channels).with_rules(&rules, channels) {
                 Ok(user) if users.contains_key(name) => {
                     mistakes.push((label, RuleError::Duplicate(user.display_name().into())))
                 }
@@ -203,6 +205,14 @@ impl Users {
             .filter(|user| user.created == earlier.created)
     }
 
+    /// The present state of the user that had this name in an earlier `version`. An empty name is `default`. `None` if it was deleted.
+    pub fn since(&self, name: &[u8], version: u64) -> Option<&Arc<User>> {
+        match name {
+            [] => Some(self.default_user()),
+            name => self.get(name).filter(|user| user.created <= version),
+        }
+    }
+
     /// The user that a request names. A deleted one may do nothing.
     pub fn of_request(&self, name: &[u8]) -> Arc<User> {
         match self.get(name) {
@@ -268,6 +278,25 @@ impl Users {
             .map_or(self.version + 1, |known| known.created);
         user
     }
+}
+
+/// Joins the words of each selector that ends with a rule about commands, as ACL SAVE writes it. Otherwise a pattern that ends with a
+/// parenthesis would end the selector.
+fn with_whole_selectors(mut words: &[&[u8]]) -> Vec<Vec<u8>> {
+    let mut rules = Vec::new();
+    while let Some((first, rest)) = words.split_first() {
+        let inside = rest
+            .iter()
+            .take_while(|word| first.starts_with(b"(") && !word.starts_with(b"("));
+        let last = (1..)
+            .zip(inside)
+            .filter(|(_, word)| matches!(word, [b'+' | b'-', .., b')']))
+            .last();
+        let (rule, rest) = words.split_at(last.map_or(1, |(at, _)| at + 1));
+        rules.push(rule.join(&b' '));
+        words = rest;
+    }
+    rules
 }
 
 fn corrupt(stored: &StoredUsers) -> storage::Error {

@@ -49,7 +49,7 @@ pub(super) const ROWS: &[Directive] = &[
         "The shared secret that nodes use to authenticate each other. It is required in a cluster of more than one node. Use the same \
          random string on every node, such as the output of `openssl rand -hex 32`. The server warns if the secret is shorter than 16 \
          bytes.",
-    )
+    ).secret()
     .hidden()
     .own(),
     Directive::new(
@@ -135,7 +135,8 @@ pub(super) const ROWS: &[Directive] = &[
         "join-user",
         "default",
         text_of!(join_user, "a user name"),
-        "The user as which this node authenticates when it joins a cluster. The user needs the ACL permission `+raft.node`.",
+        "The user as which this node authenticates when it joins a cluster. The user needs the ACL permission `+raft.node`, and for \
+         `self-repair` also `+info`.",
     )
     .own(),
     Directive::new(
@@ -143,7 +144,7 @@ pub(super) const ROWS: &[Directive] = &[
         "\"\"",
         secret_of!(join_password, "a password"),
         "The password of `join-user`. If the value is empty, the node uses the value of `requirepass`.",
-    )
+    ).secret()
     .own(),
     Directive::new(
         "allow-bootstrap",
@@ -203,7 +204,7 @@ pub(super) const ROWS: &[Directive] = &[
         secret_of!(sentinel_password, "a password"),
         "A separate password that applies only to `sentinel-port`. If the value is empty, clients authenticate on that port in the same \
          way as on the client port.",
-    )
+    ).secret()
     .own(),
     Directive::new(
         "sentinel-nopass",

@@ -25,6 +25,8 @@ pub struct Directive {
     access: DirectiveAccess,
     /// Whether Redis has a directive of this name and meaning.
     pub of_redis: bool,
+    /// Whether logs must not show its value.
+    pub is_secret: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +75,7 @@ impl Directive {
             doc,
             access: DirectiveAccess::Start,
             of_redis: true,
+            is_secret: false,
         }
     }
 
@@ -105,6 +108,11 @@ impl Directive {
 
     pub(super) const fn hidden(mut self) -> Self {
         self.access = DirectiveAccess::Hidden;
+        self
+    }
+
+    pub(super) const fn secret(mut self) -> Self {
+        self.is_secret = true;
         self
     }
 
@@ -254,7 +262,7 @@ const NETWORK: &[Directive] = &[
         "\"\"",
         secret_of!(requirepass, "a password"),
         "The password of the user `default`. Clients send it with `AUTH` or `HELLO`. An empty value means no password.",
-    )
+    ).secret()
     .run_time(),
     Directive::new(
         "busy-reply-threshold",

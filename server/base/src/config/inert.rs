@@ -225,9 +225,9 @@ pub static ROWS: &[Directive] = &[
     row("syslog-enabled", "no", Unchanged),
     at_start("syslog-facility", "local0"),
     at_start("syslog-ident", "redis"),
-    row("tls-client-key-file-pass", "", Unchanged),
+    row("tls-client-key-file-pass", "", Unchanged).secret(),
     row("tls-dh-params-file", "", Text),
-    row("tls-key-file-pass", "", Unchanged),
+    row("tls-key-file-pass", "", Unchanged).secret(),
     row("ts-libmr-protocol", "internal", OneOf("gears, internal")),
     row("ts-num-threads", "3", Int(1, 16)),
 ];

@@ -53,6 +53,7 @@ pub mod redis_only;
 pub mod replication;
 pub mod rewrite;
 pub mod search;
+pub mod secrets;
 pub mod series;
 pub mod settings;
 mod settle;

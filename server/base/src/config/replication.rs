@@ -57,7 +57,7 @@ pub const ROWS: &[Directive] = &[
         text_of!(replication.user, "a user name"),
         "The user as which `REPLICAOF` authenticates to a Redis primary. An empty value means the user `default`. Set it on every node, \
          because whichever node is the leader opens the connection.",
-    )
+    ).secret()
     .aliases(&["primaryuser"])
     .run_time(),
     Directive::new(
@@ -65,7 +65,7 @@ pub const ROWS: &[Directive] = &[
         "\"\"",
         secret_of!(replication.password, "a password"),
         "The password of `masteruser`. Set it on every node.",
-    )
+    ).secret()
     .aliases(&["primaryauth"])
     .run_time(),
     Directive::new(

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use commands::secrets;
 use parking_lot::Mutex;
 use storage::proto::insight::SlowCommand;
 
@@ -83,8 +82,8 @@ impl CommandLog {
     }
 }
 
-/// The arguments of the command `name` as an entry keeps them.
-pub fn shortened(name: &str, args: &[&[u8]]) -> Vec<Bytes> {
+/// The arguments of a command as an entry keeps them. The caller has redacted them.
+pub fn shortened(args: &[&[u8]]) -> Vec<Bytes> {
     let shown = if args.len() > MAX_ARGS {
         MAX_ARGS - 1
     } else {
@@ -101,7 +100,8 @@ pub fn shortened(name: &str, args: &[&[u8]]) -> Vec<Bytes> {
     };
     let rest =
         (shown < args.len()).then(|| format!("... ({} more arguments)", args.len() - shown).into());
-    secrets::redacted(name, args)
+    args.iter()
+        .copied()
         .take(shown)
         .map(shorten)
         .chain(rest)

@@ -24,6 +24,11 @@ impl Login {
         }
     }
 
+    /// The version of the users that `user` is from.
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
     /// Whether [`Session::follow_users`] has something to do.
     #[inline]
     pub fn is_outdated(&self, directory: &CommandDirectory) -> bool {
@@ -74,11 +79,14 @@ impl Session {
             password.is_none_or(|password| user.with_requirepass(requirepass).accepts(password))
         }) {
             Some(user) => {
+                self.closing |= !self.may_listen(directory, user);
                 (self.login.user, self.login.version) = (Arc::clone(user), users.version())
             }
-            None => self.set_login(Login::new(&users, users.default_user(), None), false),
+            None => {
+                self.set_login(Login::new(&users, users.default_user(), None), false);
+                self.closing |= !self.may_listen(directory, &self.login.user);
+            }
         }
-        self.closing |= !self.may_listen(directory, &self.login.user);
         if !self.closing {
             self.client.set_users_version(users.version());
         }
@@ -93,24 +101,32 @@ impl Session {
                 .is_some_and(|user| self.may_listen(directory, user))
     }
 
+    /// Whether the connection may go on receiving what it has not asked for again, if its user becomes `user`. This is the one rule for
+    /// all that a node pushes: messages, invalidations, MONITOR, and the stream for a replica.
     fn may_listen(&self, directory: &CommandDirectory, user: &User) -> bool {
-        const MONITOR: &[&[u8]] = &[b"monitor"];
+        let (is_monitor, is_tracking) = (self.monitor.is_some(), self.tracks.mode.is_some());
+        let is_replica = self.client.is_replica();
         if !self.authenticated {
-            return self.monitor.is_none()
-                && self.subscriptions.is_empty()
-                && self.tracks.mode.is_none();
+            return !is_monitor && !is_tracking && !is_replica && self.subscriptions.is_empty();
         }
-        let may_monitor = || {
-            directory
-                .command(MONITOR)
-                .is_some_and(|command| user.check(command, MONITOR, self.db).is_ok())
+        let allows = |args: &[&[u8]]| directory.allows(user, args, self.db);
+        let may_hear = |space: Space| {
+            let (command, names) = (
+                space.subscribed().as_bytes(),
+                self.subscriptions.names(space),
+            );
+            names.iter().all(|name| allows(&[command, name]))
         };
-        let may_hear = |space| {
-            let names = self.subscriptions.names(space);
-            names
-                .iter()
-                .all(|name| user.allows_channel(name, space == Space::Patterns))
+        // Invalidations name keys that were read earlier, or any key with a prefix.
+        let may_track = || {
+            allows(&[b"client", b"tracking", b"on"])
+                && (std::ptr::eq(user, &*self.login.user)
+                    || directory.keeps_reads(&self.login.user, user))
         };
-        (self.monitor.is_none() || may_monitor()) && Space::ALL.into_iter().all(may_hear)
+        user.is_unrestricted()
+            || (!is_monitor || allows(&[b"monitor"]))
+                && (!is_tracking || may_track())
+                && (!is_replica || allows(&[b"psync"]) || allows(&[b"sync"]))
+                && Space::ALL.into_iter().all(may_hear)
     }
 }

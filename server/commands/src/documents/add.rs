@@ -201,6 +201,14 @@ pub(super) fn add(
     Ok(())
 }
 
+pub(super) fn redefines_index(txn: &Txn<'_>, args: &[&[u8]]) -> bool {
+    let redefined = || {
+        let index = find(txn.dataset(), txn.db(), args[1])?;
+        Addition::parse(args)?.redefine(index, txn)
+    };
+    redefined().is_ok_and(|index| index.is_some())
+}
+
 pub(super) fn has_condition(args: &[&[u8]]) -> bool {
     Addition::parse(args).is_ok_and(|it| it.condition.is_some())
 }

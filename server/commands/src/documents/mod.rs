@@ -63,6 +63,7 @@ const fn add_row(doc: &'static Doc) -> DataCommand {
     const KEYS: &[KeySpec] = &[MODIFY.at(2)];
     row(DataCommand::write(doc, -4, HASH, KEYS, add::add).effects(add::effects))
         .selecting(add::needs)
+        .redefines_index(add::redefines_index)
         .time(Time::LongIf(add::has_condition))
         .cost(Cost::Of(add::cost))
         .deny_oom()

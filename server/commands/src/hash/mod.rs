@@ -144,7 +144,6 @@ const fn expire_row(doc: &'static Doc, handler: WriteFn) -> DataCommand {
         .effects(rules::listed_fields::<1>)
         .newer_form(&options::NEWER_EXPIRE)
         .selecting(needs::fields)
-        .deny_oom()
         .fast()
 }
 

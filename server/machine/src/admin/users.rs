@@ -35,7 +35,8 @@ impl Machine {
     fn publish_users(&self, users: Users, stored: &StoredUsers) {
         let users = Arc::new(users);
         self.applied_users.store(Arc::clone(&users));
-        self.users.learn(users, stored);
+        self.users.learn(Arc::clone(&users), stored);
+        self.waits.remove_revoked(&self.users, &users);
     }
 }
 

@@ -120,6 +120,8 @@ impl<'r> RequestKind<'r> {
             only_looks: _,
             imports: _,
             cluster_identity: _,
+            renames: _,
+            users_version: _,
         } = request;
         if let Some(waiting) = waiting {
             Self::Waiting(*waiting)

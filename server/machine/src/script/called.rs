@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base::acl::{AclLog, AclRefusal};
 use base::notify::monitor::{CommandOrigin, Monitors};
+use base::os::logging::printable;
 use lua::{Ending, LogLevel};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
@@ -40,11 +41,11 @@ impl AddAssign for CommandFigures {
     }
 }
 
-/// The code at the beginning of an encoded error reply.
+/// The code at the beginning of an encoded error reply. It becomes part of a field's name in INFO, so `:` and `#` are replaced, as in Redis.
 pub fn error_code(reply: &[u8]) -> String {
     let text = reply.strip_prefix(b"-").unwrap_or(reply);
     let code = text.split(|byte| byte.is_ascii_whitespace()).next();
-    String::from_utf8_lossy(code.unwrap_or_default()).into_owned()
+    String::from_utf8_lossy(code.unwrap_or_default()).replace([':', '#'], "_")
 }
 
 /// The commands that one run of a script has called.
@@ -174,7 +175,10 @@ impl Called {
 
 /// Writes a line of `redis.log`.
 pub(crate) fn write_log(level: LogLevel, text: &[u8]) {
-    let text = String::from_utf8_lossy(text);
+    // A line break would let a script forge log lines.
+    let text = printable(&String::from_utf8_lossy(text))
+        .replace('\r', "\\r")
+        .replace('\n', "\\n");
     match level {
         LogLevel::Debug => tracing::trace!("a script says: {text}"),
         LogLevel::Verbose => tracing::debug!("a script says: {text}"),

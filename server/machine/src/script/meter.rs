@@ -111,7 +111,7 @@ fn reserve_arguments(call: Call<'_>, txn: &mut Txn<'_>) -> CommandResult {
         return Ok(());
     }
     budget::reserve_small_collections(txn, command, args)?;
-    if !command.spec.flags.has(Flags::DENYOOM) {
+    if !super::flags_at(&command.spec, txn.level()).has(Flags::DENYOOM) {
         return budget::reserve(txn, args[1..].iter().map(|arg| arg.len()).sum());
     }
     budget::reserve(txn, budget::of_arguments(command.spec.group, args))

@@ -12,6 +12,7 @@ pub(crate) mod called;
 pub(crate) mod caller;
 pub(crate) mod long_run;
 pub(crate) mod meter;
+pub(crate) mod renames;
 pub(crate) mod runnable;
 pub(crate) mod undo;
 
@@ -25,14 +26,14 @@ use commands::databases::DbUse;
 use commands::error::{CommandError, CommandResult};
 use commands::key::db_index;
 use commands::script::{self, Compiled, NamedBy};
-use commands::spec::{Flags, Group};
+use commands::spec::{Flags, Group, Spec};
 use commands::table::data_commands;
 use commands::{budget, cost, docs};
 use lua::{Ending, Host, LogLevel, Run, Stop};
 use resp::{Protocol, Writer};
 use storage::dataset::{Program, Txn, View};
 use storage::ids::DbIndex;
-use storage::level::{Level, REDIS_8, SAFEGUARDS, SCRIPT_WORK, SCRIPTS};
+use storage::level::{EXACT_PERMISSIONS, Level, REDIS_8, SAFEGUARDS, SCRIPT_WORK, SCRIPTS};
 use storage::proto::command::Lack;
 use storage::random;
 use storage::skew::ClockSkew;
@@ -45,6 +46,7 @@ use crate::script::called::{Called, write_log};
 use crate::script::caller::Caller;
 use crate::script::long_run::LongRun;
 use crate::script::meter::FuelMeter;
+use crate::script::renames::{Renames, with_name};
 use crate::script::runnable::{Runnable, named};
 
 /// The fuel of a script in an entry, below the level [`SCRIPT_WORK`].
@@ -65,6 +67,15 @@ pub fn most_fuel(level: Level, work_ms: u64) -> u64 {
         return FORMER_MOST_FUEL;
     }
     work_ms.saturating_mul(script::edition(level).fuel_per_second() / 1000)
+}
+
+/// The flags of a command, as all members know them at this level.
+pub(crate) fn flags_at(spec: &Spec, level: Level) -> Flags {
+    const FORMERLY_DENYOOM: [&str; 4] = ["hexpire", "hexpireat", "hpexpire", "hpexpireat"];
+    match level < EXACT_PERMISSIONS && FORMERLY_DENYOOM.contains(&spec.name) {
+        true => spec.flags.with(Flags::DENYOOM),
+        false => spec.flags,
+    }
 }
 
 /// The limits of a long read-only script.
@@ -163,6 +174,7 @@ struct RunContext {
     /// Set if the fence has refused its last command.
     out_of_scope: Option<OutOfScope>,
     caller: Caller,
+    renames: Renames,
     db: DbIndex,
     databases: DbCount,
     skew: ClockSkew,
@@ -279,7 +291,7 @@ impl RunContext {
         if self.has_diverged && call.writes() {
             return Err(CommandError::reply(DIVERGED));
         }
-        self.check_room(spec.flags)?;
+        self.check_room(flags_at(spec, self.level))?;
         Ok(ScriptCall::Data(call))
     }
 
@@ -298,6 +310,9 @@ impl RunContext {
 
     /// `redis.acl_check_cmd`
     fn may_call(&self, args: &[&[u8]]) -> Option<bool> {
+        let own_name = self.renames.own_name(args, self.level);
+        let renamed = own_name.as_ref().map(|name| with_name(name, args));
+        let args = renamed.as_deref().unwrap_or(args);
         self.is_command(args.first()?)
             .then(|| self.caller.refusal(args, self.db, self.level).is_none())
     }
@@ -419,6 +434,9 @@ impl Host for ReadOnlyRun<'_, '_> {
         protocol: Protocol,
         reply: &mut BytesMut,
     ) -> Result<(), Stop> {
+        let own_name = self.running.renames.own_name(args, self.running.level);
+        let renamed = own_name.as_ref().map(|name| with_name(name, args));
+        let args = renamed.as_deref().unwrap_or(args);
         self.pause()?;
         let is_quick = self.long_read_policy.is_none();
         let (view, seed, effects) = (&self.view, &mut self.seed, &mut *self.effects);
@@ -519,6 +537,7 @@ pub(crate) fn read(
             fence: KeyScope::of_declared(given.keys, view.dataset()),
             out_of_scope: None,
             caller: effects.caller.clone(),
+            renames: effects.renames.clone(),
             db: view.db(),
             databases: effects.databases,
             skew,
@@ -598,6 +617,9 @@ impl Host for Applying<'_, '_> {
         protocol: Protocol,
         reply: &mut BytesMut,
     ) -> Result<(), Stop> {
+        let own_name = self.running.renames.own_name(args, self.running.level);
+        let renamed = own_name.as_ref().map(|name| with_name(name, args));
+        let args = renamed.as_deref().unwrap_or(args);
         if !self.running.has_diverged
             && let Err(error) = reserve_message(self.txn, args)
         {
@@ -725,6 +747,7 @@ pub(crate) fn apply(
                 context.users,
                 &context.applied_users.load().of_request(context.user),
             ),
+            renames: context.renames.map(Renames::of_request).unwrap_or_default(),
             db,
             databases: context.databases,
             skew: context.skew,

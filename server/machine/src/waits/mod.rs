@@ -16,6 +16,7 @@
 //! |---|---|
 //! | the client | the client leaves the queue ([`WaitHandle::leave`], [`Waits::dismiss`]) |
 //! | the client's node, or its link | the wait ends ([`Waits::send_back`]); if that node is alive, it resends the request |
+//! | the permission of its user | the client leaves the queue when the change is executed, even if its node is stalled ([`is_revoked`]) |
 //! | this node's leadership | the client's node resends the request to the next leader, with the time already waited |
 //!
 //! A client whose request is on its way into the log leaves only when the outcome is known.
@@ -30,13 +31,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use base::acl::{CommandDirectory, Users};
 use parking_lot::Mutex;
 use storage::dataset::{Dataset, Touches};
-use storage::ids::StoreId;
+use storage::ids::{DbIndex, StoreId};
 use storage::proto::command::{Origin, RaftCmdResponse, Request, RequestHeader};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
+use crate::framing;
 use crate::request::pending_requests::Outcome;
 use queue::{WaitQueue, Waiter};
 
@@ -234,6 +237,15 @@ impl Waits {
         });
     }
 
+    /// Ends the waits that `users` forbid.
+    pub(crate) fn remove_revoked(&self, directory: &CommandDirectory, users: &Users) {
+        self.change(|queue| {
+            for turn in queue.turns_where(|request| is_revoked(request, directory, users)) {
+                queue.leave(turn, Waited::Left);
+            }
+        });
+    }
+
     /// Changes the queue, then updates the counters and wakes the waiting tasks.
     fn change<T>(&self, change: impl FnOnce(&mut WaitQueue) -> T) -> T {
         let mut queue = self.queue.lock();
@@ -258,6 +270,17 @@ impl Waits {
         }
         changed
     }
+}
+
+/// Whether `users` are newer than those with which a blocking command was allowed, and forbid it.
+pub fn is_revoked(request: &Request, directory: &CommandDirectory, users: &Users) -> bool {
+    if request.users_version == 0 || request.users_version >= users.version() {
+        return false;
+    }
+    let db = DbIndex(request.db as u8);
+    let mut commands = framing::iter(&request.commands).flatten();
+    !(users.since(&request.user, request.users_version))
+        .is_some_and(|user| commands.all(|args| directory.allows(user, &args, db)))
 }
 
 /// A client in the queue. It leaves when this is dropped.

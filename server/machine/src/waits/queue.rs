@@ -155,6 +155,14 @@ impl WaitQueue {
         self.by_origin.range(all).map(|(_, turn)| *turn).collect()
     }
 
+    pub(super) fn turns_where(&self, test: impl Fn(&Request) -> bool) -> Vec<QueuePosition> {
+        let found = self
+            .waiters
+            .iter()
+            .filter(|(_, waiter)| test(&waiter.request));
+        found.map(|(turn, _)| *turn).collect()
+    }
+
     pub(super) fn add(
         &mut self,
         dataset: &Dataset,

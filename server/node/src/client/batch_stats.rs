@@ -261,7 +261,10 @@ impl PipelineRunner<'_> {
         let client = &self.session.client;
         SlowCommand {
             duration_us: batch.took_ns / 1000,
-            args: command_log::shortened(self.entry(nth).spec.name, args),
+            args: command_log::shortened(&Vec::from_iter(base::config::secrets::redacted(
+                self.entry(nth).spec.name,
+                args,
+            ))),
             address: client.address.remote.clone(),
             client_name: client.names.read().name.clone(),
             user: self.session.login.user.display_name().into(),

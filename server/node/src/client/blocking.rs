@@ -30,7 +30,7 @@ use tokio::time::sleep;
 
 use super::builder::BatchBuilder;
 use super::dispatch::Passed;
-use super::permissions::{revoked, until};
+use super::permissions::{revoked, until, until_deliverable};
 use super::pipeline::RequestArgs;
 use super::read_ahead::{CLOSE_AFTER, ClientStream, InputEnd};
 use super::runner::{PipelineRunner, note_sent};
@@ -130,7 +130,7 @@ enum WaitCleanup {
 
 /// A connection while its command waits.
 struct WaitingConnection<'w> {
-    shared: &'w Shared,
+    shared: &'w Arc<Shared>,
     session: &'w Session,
     ending: Cell<Option<Ending>>,
 }
@@ -154,7 +154,7 @@ impl WaitingConnection<'_> {
                 }
                 ending = self.read_to_end(stream) => break ending,
                 () = until(|| !self.follow_users(first)) => break Ending::Abruptly,
-                () = self.session.subscriptions.arrived() => tokio::select! {
+                () = until_deliverable(self.shared, client, self.session.subscriptions.arrived()) => tokio::select! {
                     biased;
                     delivered = self.deliver(stream) => if delivered.is_err() {
                         break Ending::Abruptly;
@@ -206,7 +206,13 @@ impl WaitingConnection<'_> {
         outcome: BlockingResult,
     ) -> WaitCleanup {
         let (client, ending) = (&self.session.client, self.ending.get());
-        let is_closed = ending == Some(Ending::Abruptly) || client.is_killed();
+        if matches!(outcome, Ok(None)) && self.session.login.version() > 0 {
+            // The leader may have ended the wait because of a change that this node has missed.
+            users::make_current(self.shared).await;
+        }
+        let is_closed = ending == Some(Ending::Abruptly)
+            || client.is_killed()
+            || self.session.is_to_close(&self.shared.store.users);
         let response = match outcome {
             Ok(Some(response)) => response,
             Ok(None) if ending.is_some() => return WaitCleanup::Close,
@@ -276,7 +282,15 @@ impl WaitingConnection<'_> {
             ids.iter().partition(|(at, _)| args[*at] == b"+");
         of_next.iter().for_each(|(at, id)| args[*at] = id);
         let call = first.call();
-        let batch_of = |args: &[&[u8]]| BatchBuilder::one(Call { args, ..call }, self.session);
+        let batch_of = |args: &[&[u8]]| {
+            let mut batch = BatchBuilder::one(Call { args, ..call }, self.session);
+            let login = &self.session.login;
+            if login.version() > 0 {
+                (batch.request.user, batch.request.users_version) =
+                    (login.user.name().clone(), login.version());
+            }
+            batch
+        };
         let mut batch = batch_of(&args);
         if batch.reads_only() {
             let response = shared.regions.run(&batch, self.session.reads()).await?;

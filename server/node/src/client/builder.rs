@@ -6,7 +6,7 @@ use std::time::Duration;
 use base::acl::DEFAULT_USER;
 use base::acl::databases::DbCount;
 use base::session::{Session, Window};
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use commands::budget::{self, Budget};
 use commands::error::CommandResult;
 use commands::spec::{Flags, Group};
@@ -69,6 +69,10 @@ pub(super) struct BatchBuilder {
     /// There are fewer databases than usual, and a command may name one.
     sends_databases: bool,
     needs_level: Level,
+    /// For scripts.
+    renames: Option<Bytes>,
+    /// A command may change a search index, which its Region allows only some users.
+    may_redefine_index: bool,
 }
 
 impl BatchBuilder {
@@ -91,6 +95,15 @@ impl BatchBuilder {
             databases: shared.store.databases,
             is_alone: !shared.regions.is_sharded() && shared.regions.root().is_alone(),
             expected: commands,
+            renames: (shared.registry.has_renamed())
+                .then(|| {
+                    shared
+                        .registry
+                        .renames()
+                        .at(shared.regions.root().level())
+                        .cloned()
+                })
+                .flatten(),
             ..Self::default()
         }
     }
@@ -105,6 +118,7 @@ impl BatchBuilder {
         framing::push(&mut self.framed, args);
         self.properties.add(call);
         self.arguments += args.len();
+        self.may_redefine_index |= command.traits.redefines_index.is_some();
         self.in_window += usize::from(self.counts_for_window(call));
         self.sends_databases |= !self.databases.is_all() && may_name_database(call);
         let is_quick = || {
@@ -148,8 +162,13 @@ impl BatchBuilder {
         };
         session.mark(&mut request);
         let user = session.login.user.name();
-        if (self.properties.runs_script || self.properties.uses_index) && user != DEFAULT_USER {
+        let uses_index = self.properties.uses_index || self.may_redefine_index;
+        if (self.properties.runs_script || uses_index) && user != DEFAULT_USER {
             request.user = user.clone();
+        }
+        if let Some(renames) = self.renames.filter(|_| self.properties.runs_script) {
+            request.renames = renames;
+            request.needs_level = request.needs_level.max(level::RENAMES_IN_SCRIPTS.0);
         }
         if self.properties.runs_script && self.lacks_replicas {
             request.set_lack(Lack::Replicas);

@@ -22,7 +22,7 @@ use tokio_rustls::TlsStream;
 use super::batch_stats::BatchStats;
 use super::closing;
 use super::commands::pubsub::leave_moved_channels;
-use super::permissions::until_outdated;
+use super::permissions::{until_deliverable, until_outdated};
 use super::pipeline::Pipeline;
 use super::read_ahead::{ReadAhead, Socket};
 use super::registered::Registered;
@@ -160,7 +160,7 @@ impl<S: Socket> ClientConnection<S> {
                     self.note_buffers()?;
                     continue;
                 }
-                () = lines_arrived(&self.session) => {
+                () = until_deliverable(&self.shared, &client, lines_arrived(&self.session)) => {
                     if let Some(feed) = &self.session.monitor {
                         feed.take(&mut self.out);
                     }
@@ -175,7 +175,7 @@ impl<S: Socket> ClientConnection<S> {
                     }
                     continue;
                 }
-                () = self.session.subscriptions.arrived() => {
+                () = until_deliverable(&self.shared, &client, self.session.subscriptions.arrived()) => {
                     self.deliver().await?;
                     continue;
                 }
@@ -297,7 +297,7 @@ impl<S: Socket> ClientConnection<S> {
         Ok(())
     }
 
-    /// Serves a Redis replica until it is done or killed, or its user is deleted.
+    /// Serves a Redis replica until it is done or killed, or its user may no longer replicate.
     async fn serve_replica(&mut self) -> io::Result<()> {
         let client = Arc::clone(&self.session.client);
         let mut serving = (self.serve_replica)(&self.shared, &client, &mut self.stream);

@@ -291,7 +291,8 @@ fn monitoring(entry: &RegistryEntry, session: &Session) -> CommandResult {
 /// A full disk refuses only commands that may add data, so that a user can delete keys. Redis refuses all writes when it cannot
 /// persist, because it does not know why.
 fn disk(entry: &RegistryEntry, shared: &Shared) -> CommandResult {
-    if entry.spec.flags.has(Flags::DENYOOM) && shared.regions.any(Region::is_low_on_disk) {
+    let adds_data = entry.spec.flags.has(Flags::DENYOOM) && entry.spec.group != Group::PubSub;
+    if adds_data && shared.regions.any(Region::is_low_on_disk) {
         Err(CommandError::DISK_FULL)
     } else {
         Ok(())

@@ -1,10 +1,11 @@
 //! Applies changes of users to a connection: before a command, at EXEC, and while it waits. The permission check itself is a gate.
 
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::Poll;
 
 use base::acl::{AclRefusal, CommandContext, Denial};
-use base::session::{Multi, MultiQueue, Reads, Session};
+use base::session::{Client, Multi, MultiQueue, Reads, Session};
 use commands::error::{CommandError, CommandResult};
 use storage::ids::DbIndex;
 
@@ -17,6 +18,24 @@ use crate::services::{Shared, users};
 /// Ready when the users have changed. Poll it together with `Client::until_done`, which wakes the task.
 pub async fn until_outdated(shared: &Shared, session: &Session) {
     until(|| session.login.is_outdated(&shared.store.users)).await;
+}
+
+/// Ready when something has `arrived` for a connection, and may be sent: the node knows every acknowledged change of the users, and the
+/// connection has survived them. Everything that a node pushes passes here. The caller must also react to [`until_outdated`].
+pub async fn until_deliverable<T>(
+    shared: &Arc<Shared>,
+    client: &Client,
+    arrived: impl Future<Output = T>,
+) -> T {
+    let found = arrived.await;
+    let directory = &shared.store.users;
+    if directory.version() > 0 {
+        if !users::are_current(shared, &users::Arrival::default()) {
+            Box::pin(users::until_current(shared)).await;
+        }
+        until(|| client.users_version() >= directory.version()).await;
+    }
+    found
 }
 
 /// Ready when `is_over` holds at a wake-up of the task.

@@ -181,6 +181,9 @@ impl<'c> PipelineRunner<'c> {
         let mut reader = CommandReader::new(region, db, no_touch, OnDisk::REFUSED);
         reader.imports = self.session.imports();
         reader.effects.caller = Caller::new(&self.shared.store.users, &self.session.login.user);
+        if self.shared.registry.has_renamed() {
+            reader.effects.renames = self.shared.registry.renames().clone();
+        }
         reader
     }
 

@@ -12,6 +12,7 @@ use bytes::{Bytes, BytesMut};
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::Group;
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use resp::Writer;
 use smallvec::SmallVec;
@@ -96,6 +97,12 @@ impl<'c> PipelineRunner<'c> {
             users::follow(shared, self.session, are_current);
             if self.session.closing {
                 break;
+            }
+            if !are_current && self.has_held_messages() {
+                // Any command may send them, so it waits as they do.
+                Box::pin(users::until_current(shared)).await;
+                is_confirmed = true;
+                continue;
             }
             self.settle_choice(&mut chosen, at);
             self.take_messages();
@@ -236,6 +243,18 @@ impl<'c> PipelineRunner<'c> {
             self.session.tracks.has_chosen = false;
             *chosen = None;
         }
+    }
+
+    /// Whether messages have arrived that need current users: see [`super::permissions::until_deliverable`].
+    #[cold]
+    fn has_held_messages(&self) -> bool {
+        self.shared.store.users.version() > 0
+            && self
+                .session
+                .subscriptions
+                .arrived()
+                .now_or_never()
+                .is_some()
     }
 
     /// Writes messages between replies, for a subscriber that keeps the connection busy. A large message waits until the connection is

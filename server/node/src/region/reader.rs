@@ -86,6 +86,9 @@ impl<'l> CommandReader<'l> {
             reader.effects.tracking_client =
                 TrackingClient::new(&region.store.tracking, request.client);
         }
+        if !request.renames.is_empty() {
+            reader.effects.renames = machine::Renames::of_request(&request.renames);
+        }
         let users = &region.store.users;
         if users.version() > 0 {
             reader.effects.caller = Caller::new(users, &users.newest().of_request(&request.user));

@@ -86,6 +86,9 @@ impl Region {
             if !dataset.shard().accepts(request) {
                 return Err(Failure::Elsewhere);
             }
+            if waits::is_revoked(request, &self.store.users, &self.store.users.newest()) {
+                return Ok(None);
+            }
             let ready = waits::ready(&dataset, self.store.time.now_ms(), request)
                 .unwrap_or_else(unreadable);
             // Only a newly arrived client gets an error. And a read needs no log entry.

@@ -3,7 +3,7 @@
 use base::acl::Profile;
 use commands::key_specs::INSPECT;
 use commands::spec::{Command, DataCommand, DataHandler, Flags, Group, Spec};
-use machine::Call;
+use machine::{Call, Renames};
 
 use super::{AdminCommand, SessionCommand};
 
@@ -128,6 +128,8 @@ pub struct Registry {
     slots: Vec<Option<u32>>,
     /// `rename-command`: the ids of renamed commands, each with its new name. `None` disables the command.
     renamed: Vec<(usize, Option<String>)>,
+    /// The same, for scripts.
+    renames: Renames,
 }
 
 /// The error of a rename: another command has the new name.
@@ -143,6 +145,7 @@ impl Registry {
             entries: Vec::new(),
             slots: Vec::new(),
             renamed: Vec::new(),
+            renames: Renames::default(),
         };
         for row in commands::rows() {
             registry.add(row, CommandHandler::Data, admin);
@@ -225,7 +228,17 @@ impl Registry {
         self.renamed.retain(|(renamed, _)| *renamed != id);
         self.renamed
             .push((id, Some(name.to_owned()).filter(|name| !name.is_empty())));
+        let pairs = self
+            .renamed
+            .iter()
+            .map(|(id, new)| (self.entries[*id].spec.name, new.as_deref().unwrap_or("")));
+        self.renames = Renames::new(pairs);
         Ok(())
+    }
+
+    /// The names by which scripts call commands.
+    pub fn renames(&self) -> &Renames {
+        &self.renames
     }
 
     /// Whether any command is renamed.

@@ -34,7 +34,8 @@ pub static COMMANDS: &[AdminCommand] = &[
     AdminCommand::new("waitaof", 4, Group::Generic, |call| {
         Box::pin(wait_aof(call))
     })
-    .waits_on_purpose(),
+    .waits_on_purpose()
+    .flags(Flags::BLOCKING),
 ];
 
 /// Replies once the offset for Redis replicas covers all acknowledged writes: a move back to Redis relies on it.

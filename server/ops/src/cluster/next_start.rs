@@ -112,7 +112,7 @@ pub fn clear(dir: &Path) -> anyhow::Result<bool> {
     let what = read(dir)?;
     if let Some(NextStart::Refuse(reason)) = what {
         anyhow::bail!(
-            "{reason}. If that is wrong, and that other process will never run again, remove {} and start again",
+            "{reason}. If that is wrong, and the conflict is resolved, remove {} and start again",
             path(dir).display()
         );
     }

@@ -98,18 +98,24 @@ fn on_standing(shared: &Shared, identity: &Identity, other: StoreId, theirs: Clu
             || members.list.len() == 1 && members.conf_ver <= 1
     };
     let is_expected = theirs.expected_member.is_some_and(is_this_node);
-    match rival(standing(shared, None), theirs, is_expected) {
+    let own = standing(shared, None);
+    match rival(own, theirs, is_expected) {
         None => {}
         Some(Rival::Newer) => shared.store.cluster_identity.note_rival_leader(),
-        Some(Rival::Older) => next_start::refuse(
-            &settings.dir,
-            &format!(
-                "node {other} belongs to an older cluster that has a quorum, and this node belongs to a second cluster that has taken \
-                 the place of some of its members, probably after they lost their disks. This node's data is untouched, and contains \
-                 the writes that the second cluster has accepted. To add this machine to the older cluster, remove the lost member \
-                 there with RAFT.NODE REMOVE, and use an empty dir and --join host:port of node {other}"
-            ),
-        ),
+        Some(Rival::Older) => {
+            let reason = format!(
+                "node {other} belongs to an older cluster that has a quorum, and takes this node for one of its members. This node's data \
+                 is untouched. Check that the right volume is mounted, and that this address is not the address of that member. \
+                 Otherwise this node belongs to a second cluster, which was probably bootstrapped after disks were lost. To add this \
+                 machine to the older cluster, remove the lost member there with RAFT.NODE REMOVE, and use an empty dir and --join \
+                 host:port of node {other}"
+            );
+            // A volume that is mounted on the wrong machine finds no leader there, and must still work on its own machine.
+            match own.has_leader {
+                true => next_start::refuse(&settings.dir, &reason),
+                false => raftstore::refuse_to_serve(&reason),
+            }
+        }
     }
 }
 

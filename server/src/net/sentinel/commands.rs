@@ -82,9 +82,11 @@ pub(super) async fn run(connection: &mut SentinelConnection, args: &[Vec<u8>]) -
         return Err(CommandError::NO_AUTH);
     }
     match name {
-        "subscribe" | "psubscribe" | "unsubscribe" | "punsubscribe" => {
+        "subscribe" | "psubscribe" => {
+            connection.permit(&slices)?;
             subscribe(connection, name, rest)
         }
+        "unsubscribe" | "punsubscribe" => subscribe(connection, name, rest),
         "info" => info(connection).await,
         "role" => {
             let name = connection.sentinel.name.clone();
@@ -190,6 +192,24 @@ fn own_ip(connection: &SentinelConnection) -> String {
         .map_or_else(|_| String::new(), |address| address.ip().to_string())
 }
 
+/// If no rule of the user names SENTINEL, it may ask for the nodes, and FAILOVER needs the permission of the command that it stands for.
+fn permit_sentinel(connection: &SentinelConnection, subcommand: &str) -> CommandResult {
+    let user = &connection.session.login.user;
+    match user.allows_sentinel(subcommand) {
+        Some(true) => Ok(()),
+        Some(false) => Err(CommandError::reply(format!(
+            "NOPERM User {} has no permissions to run the 'sentinel|{subcommand}' command",
+            user.display_name()
+        ))),
+        None if subcommand == "failover" => gates::permission(
+            &connection.sentinel.shared,
+            &connection.session,
+            "raft.transfer_leader",
+        ),
+        None => Ok(()),
+    }
+}
+
 /// SENTINEL subcommand [argument ...]
 async fn sentinel(connection: &mut SentinelConnection, rest: &[Vec<u8>]) -> CommandResult {
     let Some((sub, rest)) = rest.split_first() else {
@@ -211,6 +231,7 @@ async fn sentinel(connection: &mut SentinelConnection, rest: &[Vec<u8>]) -> Comm
     if rest.len() != argc {
         return Err(CommandError::arity(&format!("sentinel|{name}")));
     }
+    permit_sentinel(connection, &name)?;
     match name.as_str() {
         "help" => {
             help(&mut connection.writer());

@@ -4,9 +4,11 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ::commands::error::CommandError;
+use ::commands::error::{CommandError, CommandResult};
+use base::acl::{AclRefusal, CommandContext};
 use base::session::{ReplyMode, Session};
 use bytes::BytesMut;
+use node::client::permissions::until_outdated;
 use node::client::pipeline::Pipeline;
 use node::client::read_ahead::ReadAhead;
 use node::client::registered::Registered;
@@ -69,6 +71,7 @@ impl SentinelConnection {
             tokio::select! {
                 biased;
                 _ = client.until_done() => return Ok(()),
+                () = until_outdated(&self.sentinel.shared, &self.session), if !self.has_own_login => self.follow_users(false),
                 received = self.stream.read_buf(self.pipeline.space()) => {
                     if received? == 0 {
                         return Ok(());
@@ -129,10 +132,11 @@ impl SentinelConnection {
 
     async fn run_request(&mut self, args: &[Vec<u8>]) {
         let (shared, mark) = (Arc::clone(&self.sentinel.shared), self.out.len());
-        let are_current = self.has_own_login
-            || users::are_current(&shared, &users::Arrival::default())
-            || users::try_confirm(&shared).await;
+        let are_current = self.has_own_login || users::make_current(&shared).await;
         self.follow_users(are_current);
+        if self.session.closing {
+            return;
+        }
         let result = commands::run(self, args).await;
         // It may have been AUTH.
         self.follow_users(are_current);
@@ -152,9 +156,31 @@ impl SentinelConnection {
         if self.has_own_login {
             // No change of the users has to wait for this connection.
             self.session.client.set_users_version(u64::MAX);
-        } else {
-            users::follow(&self.sentinel.shared, &mut self.session, are_current);
+            return;
         }
+        let has_changed = self
+            .session
+            .login
+            .is_outdated(&self.sentinel.shared.store.users);
+        users::follow(&self.sentinel.shared, &mut self.session, are_current);
+        let is_allowed =
+            |args: [&[u8]; 2]| self.session.authenticated && self.permit(&args).is_ok();
+        self.session.closing |= has_changed && !self.subscriptions.requests().all(is_allowed);
+    }
+
+    /// Checks a command of the data port against the connection's user.
+    pub(super) fn permit(&self, args: &[&[u8]]) -> CommandResult {
+        let (shared, user) = (&self.sentinel.shared, &self.session.login.user);
+        let Some(command) = shared.store.users.command(args) else {
+            return Ok(());
+        };
+        user.check(command, args, self.session.db)
+            .map_err(|denial| {
+                let refusal =
+                    AclRefusal::of_command(denial, CommandContext::TopLevel, user, command, args);
+                users::log(shared, &self.session, refusal);
+                denial.error(user, command)
+            })
     }
 
     pub(super) fn writer(&mut self) -> Writer<'_> {

@@ -1,7 +1,6 @@
 //! SENTINEL FAILOVER: RAFT.TRANSFER_LEADER under the name that Sentinel's users know.
 
 use commands::error::{CommandError, CommandResult};
-use node::client::gates;
 use node::services::Shared;
 use node::services::members::Topology;
 use ops::admin::raft::hand_over;
@@ -12,12 +11,6 @@ use super::connection::SentinelConnection;
 /// Replies once another node leads. Redis Sentinel replies at once, and may fail later.
 pub(super) async fn run(connection: &mut SentinelConnection, members: &Topology) -> CommandResult {
     let sentinel = &connection.sentinel;
-    // It needs the permission of the command that it stands for.
-    gates::permission(
-        &sentinel.shared,
-        &connection.session,
-        "raft.transfer_leader",
-    )?;
     let Ok(turn) = sentinel.failover.try_lock() else {
         return Err(CommandError::reply("INPROG Failover already in progress"));
     };

@@ -22,6 +22,12 @@ impl SentinelSubscriptions {
         self.channels.len() + self.patterns.len()
     }
 
+    /// The requests that make these subscriptions.
+    pub(super) fn requests(&self) -> impl Iterator<Item = [&[u8]; 2]> {
+        let channels = self.channels.iter().map(|name| [&b"subscribe"[..], name]);
+        channels.chain(self.patterns.iter().map(|name| [&b"psubscribe"[..], name]))
+    }
+
     fn of(&mut self, space: Space) -> &mut BTreeSet<Vec<u8>> {
         match space {
             Space::Channels | Space::ShardChannels => &mut self.channels,

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use crate::{Error, Result};
 
-/// Shared by everything that writes into one engine.
+/// Shared by everything that uses one engine.
 #[derive(Default)]
 pub(super) struct EngineFailure {
     /// The text of the error, and whether it is about damaged files.
@@ -22,6 +22,14 @@ impl EngineFailure {
                 })
             }
             None => Ok(()),
+        }
+    }
+
+    /// Converts the error of a read. Damage fails the engine, because a reader such as a backup would only report it and continue.
+    pub(super) fn of_read(&self, error: fjall::Error) -> Error {
+        match super::engine_error(error) {
+            damage @ Error::Corrupt { .. } => self.record(damage),
+            other => other,
         }
     }
 

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::time::UNIX_EPOCH;
 
-use commands::secrets;
+use crate::config::secrets;
 
 use super::CommandOrigin;
 

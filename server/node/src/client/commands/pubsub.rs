@@ -18,6 +18,7 @@ pub static COMMANDS: &[SessionCommand] = &[
     row("subscribe", -2, |session, shared, args, out| {
         subscribe(Space::Channels, session, shared, args, out)
     })
+    .flags(Flags::DENYOOM)
     .subscribes(),
     row("unsubscribe", -1, |session, _, args, out| {
         unsubscribe(Space::Channels, session, args, out)
@@ -25,6 +26,7 @@ pub static COMMANDS: &[SessionCommand] = &[
     row("psubscribe", -2, |session, shared, args, out| {
         subscribe(Space::Patterns, session, shared, args, out)
     })
+    .flags(Flags::DENYOOM)
     .subscribes(),
     row("punsubscribe", -1, |session, _, args, out| {
         unsubscribe(Space::Patterns, session, args, out)
@@ -32,6 +34,7 @@ pub static COMMANDS: &[SessionCommand] = &[
     row("ssubscribe", -2, |session, shared, args, out| {
         subscribe(Space::ShardChannels, session, shared, args, out)
     })
+    .flags(Flags::DENYOOM)
     .subscribes()
     .keys(&[CHANNEL.from(1)]),
     row("sunsubscribe", -1, |session, _, args, out| {

@@ -13,12 +13,16 @@
 //! **If the Root's leader is missing or slow,** any Region with slots renews the lease: a change is acknowledged only once all have it.
 //!
 //! **Without any leader**, commands that need no leader use the last known users. An operator can always reach a node that is cut off.
+//! Messages and other pushes wait for a leader, unless the users were never changed.
+//!
+//! **After a restart** those are the users of the committed log. So a change of an existing user is followed by an empty entry, with which
+//! a majority stores the commit index.
 
 mod start;
 
 use std::cell::OnceCell;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -39,6 +43,7 @@ use crate::rpc::marks::SYNC_USERS;
 use crate::store::{pause, unreadable};
 use base::acl::{AclRefusal, Users};
 use base::config::Secret;
+use base::os::beat;
 use base::session::{Client, Session};
 use commands::error::{CommandError, CommandResult};
 use raftstore::clock::monotonic_ns;
@@ -55,6 +60,8 @@ const BLOCKED_TIMEOUT: Duration = Duration::from_millis(1_100);
 const TIMEOUT: Duration = Duration::from_millis(250);
 /// The time between two checks of the connections that a change waits for.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(1);
+/// The time between two attempts to make the users current while there is no leader.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The most attempts of a change when other nodes' changes come first. Then it is refused.
 const MAX_TRIES: usize = 64;
 
@@ -69,6 +76,8 @@ pub struct UsersLease {
     renew_ns: AtomicU64,
     /// The leader did not answer. Until this time, commands that need no leader do not wait for it again.
     given_up_until_ns: AtomicU64,
+    /// The log that this process found has been executed.
+    is_replayed: AtomicBool,
     /// Lets this node make one change at a time.
     changing: tokio::sync::Mutex<()>,
 }
@@ -123,8 +132,41 @@ pub async fn confirm(shared: &Shared) -> CommandResult {
     Ok(shared.regions.retry_at_leader(&root, attempt).await?)
 }
 
-/// Makes the users current if the leader answers at once.
+/// Makes the users current if they are not, and if the leader answers at once. Returns whether they are.
+pub async fn make_current(shared: &Arc<Shared>) -> bool {
+    are_current(shared, &Arrival::default()) || try_confirm(shared).await
+}
+
+/// Makes the users current, however long that takes.
+pub async fn until_current(shared: &Arc<Shared>) {
+    while !make_current(shared).await {
+        beat::next(RETRY_INTERVAL).await;
+    }
+}
+
+/// Makes the users current if the leader answers at once. Otherwise they are those of this node's committed log.
 pub async fn try_confirm(shared: &Shared) -> bool {
+    let is_confirmed = ask_leader(shared).await;
+    if !is_confirmed {
+        until_replayed(shared).await;
+    }
+    is_confirmed
+}
+
+/// After a start, waits until the Root has executed the entries that are known to be committed. Its checkpoint may have a deleted user.
+async fn until_replayed(shared: &Shared) {
+    let (is_replayed, root) = (&shared.users_lease.is_replayed, shared.regions.root());
+    if is_replayed.load(Ordering::Relaxed) || shared.store.users.version() == 0 {
+        return;
+    }
+    let committed = root.status().commit_index;
+    while root.status().applied_index < committed && !root.is_witness() {
+        sleep(RETRY_INTERVAL / 10).await;
+    }
+    is_replayed.store(true, Ordering::Relaxed);
+}
+
+async fn ask_leader(shared: &Shared) -> bool {
     let (lease, begun_ns) = (&shared.users_lease, monotonic_ns());
     let given_up_until_ns = &lease.given_up_until_ns;
     if begun_ns < given_up_until_ns.load(Ordering::Relaxed) {
@@ -373,8 +415,14 @@ async fn commit<T>(
             ..request(UsersAction::Replace, stored.clone())
         };
         if shared.regions.log(request).await?.replies == ":1\r\n" {
+            let may_revoke = stored.base().is_none()
+                || stored.lines().any(|(name, _)| before.get(name).is_some());
             let version = stored.version + 1;
             learn(shared, &StoredUsers { version, ..stored });
+            if may_revoke {
+                // The change is committed, and is announced even if this entry is refused.
+                let _ = shared.regions.log(Request::default()).await;
+            }
             return Ok(result);
         }
     }

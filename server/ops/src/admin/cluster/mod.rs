@@ -23,7 +23,7 @@ use self::layout::ClusterLayout;
 use super::ANY_TIME;
 use super::answer::{self, subcommand_now, try_encode};
 
-const OPERATORS: Flags = Flags::ADMIN.with(Flags::STALE);
+const OPERATORS: Flags = Flags::ADMIN.with(ANY_TIME);
 
 /// CLUSTER with its subcommands, and CLUSTERSCAN.
 pub static COMMANDS: &[AdminCommand] = &[
@@ -38,11 +38,11 @@ pub static COMMANDS: &[AdminCommand] = &[
         .flags(Flags::STALE),
         row("cluster|getkeysinslot", 4, |call| Box::pin(keys::get(call))).flags(Flags::STALE),
         row("cluster|help", 2, |call| at_once(call, help)).flags(ANY_TIME),
-        row("cluster|info", 2, |call| described(call, info)).flags(Flags::STALE),
-        row("cluster|keyslot", 3, |call| at_once(call, keyslot)).flags(Flags::STALE),
-        row("cluster|myid", 2, |call| at_once(call, myid)).flags(Flags::STALE),
-        row("cluster|myshardid", 2, |call| at_once(call, myshardid)).flags(Flags::STALE),
-        row("cluster|nodes", 2, |call| described(call, nodes)).flags(Flags::STALE),
+        row("cluster|info", 2, |call| described(call, info)).flags(ANY_TIME),
+        row("cluster|keyslot", 3, |call| at_once(call, keyslot)).flags(ANY_TIME),
+        row("cluster|myid", 2, |call| at_once(call, myid)).flags(ANY_TIME),
+        row("cluster|myshardid", 2, |call| at_once(call, myshardid)).flags(ANY_TIME),
+        row("cluster|nodes", 2, |call| described(call, nodes)).flags(ANY_TIME),
         row("cluster|replicas", 3, |call| described(call, replicas)).flags(OPERATORS),
         row("cluster|shards", 2, |call| described(call, shards)).flags(ANY_TIME),
         row("cluster|slaves", 3, |call| described(call, replicas)).flags(OPERATORS),

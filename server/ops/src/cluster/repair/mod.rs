@@ -195,6 +195,10 @@ fn repair(
             return Ok(Repair::Declined(format!("{reason:#}")));
         }
     }
+    tracing::warn!(
+        "self-repair: asking the other members to remove node {}",
+        own.store
+    );
     let member = match removal::run(settings, tls, &own, stage, progress)? {
         Removal::Done { through } => through,
         Removal::Declined(reason) => return Ok(Repair::Declined(reason)),

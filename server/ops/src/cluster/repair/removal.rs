@@ -21,6 +21,9 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// The pause between two rounds of attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
+/// Part of the error with which the leader refuses to remove a node that is already removed.
+const NOT_A_MEMBER: &str = "is not a member";
+
 /// The end of the step.
 pub(super) enum Removal {
     /// The node is no member any more, as the member at this client address reports.
@@ -55,7 +58,11 @@ pub(super) fn run(
         }
         if Instant::now() >= remover.deadline {
             let reason = format!("no member has removed it ({})", reasons.join("; "));
-            ensure!(remover.stage == Stage::Damaged, reason);
+            ensure!(
+                remover.stage == Stage::Damaged,
+                "{reason}. Its data is untouched. If the cluster needs this node for its quorum, put the damaged file back and start \
+                 with self-repair no, or recover another node with RAFT.RECOVER"
+            );
             return Ok(Removal::Declined(reason));
         }
         std::thread::sleep(RETRY_INTERVAL);
@@ -104,9 +111,10 @@ impl Remover<'_> {
         let Some(known_at) = info.rest_after(&format!(":node={id},address=")) else {
             ensure!(
                 self.stage != Stage::Damaged,
-                "an operator has already removed node {id}"
+                "it does not list node {id} as a member"
             );
-            return Ok(());
+            // A member that lags, or that waits for its first snapshot, may not know this node. Only the leader's answer is proof.
+            return self.remove(member);
         };
         let here = join::own_address(self.settings, member.local_ip()?)?;
         ensure!(
@@ -131,8 +139,13 @@ impl Remover<'_> {
         }
         match join::call(member, &["RAFT.NODE", "REMOVE", &id]) {
             Ok(_) => Ok(()),
+            Err(JoinError::ForGood(refusal))
+                if stage_before != Stage::Damaged && refusal.to_string().contains(NOT_A_MEMBER) =>
+            {
+                Ok(())
+            }
             Err(JoinError::ForGood(refusal)) => {
-                // After an earlier attempt, the refusal may only mean that the node is gone already.
+                // An earlier attempt may still take effect.
                 if stage_before == Stage::Damaged {
                     Stage::clear(dir)?;
                     self.stage = Stage::Damaged;

@@ -131,6 +131,7 @@ pub async fn adopt(shared: &Arc<Shared>) -> anyhow::Result<usize> {
         let (repository, name) = (&open(shared)?, maker::own_series(shared)?);
         let current = Series { repository, name };
         survey::check(shared, &current)?;
+        ensure_unused(shared, &Series::all(repository)?)?;
         let adopted = lineage::adopt_all(shared);
         let earlier = survey::check(shared, &current)?;
         Ok(earlier
@@ -139,6 +140,26 @@ pub async fn adopt(shared: &Arc<Shared>) -> anyhow::Result<usize> {
             .count())
     })
     .await
+}
+
+/// Fails while another cluster may be writing one of the disputed series: this cluster is then its copy.
+fn ensure_unused(shared: &Shared, all: &[Series<'_>]) -> anyhow::Result<()> {
+    /// A series that has missed this many uploads has no writer.
+    const QUIET_INTERVALS: u64 = 3;
+    let quiet_seconds = QUIET_INTERVALS * shared.store.config.load().backup.log_interval_seconds;
+    let known = lineage::known(shared);
+    for series in all
+        .iter()
+        .filter(|it| lineage::is_disputed(&known, &it.name))
+    {
+        ensure!(
+            series.head()?.until_ms + quiet_seconds * 1000 <= shared.store.time.unix_now_ms(),
+            "the series {} was written in the last {quiet_seconds} s. Try again after that time. If the error remains, this cluster is a \
+             copy of one that still runs: give it a backup-url of its own",
+            series.name
+        );
+    }
+    Ok(())
 }
 
 /// Does blocking work for a command.

@@ -229,8 +229,8 @@ fn of_disputes(known: &Lineage, others: &[Series<'_>]) -> Option<Warning> {
             "The series up to {} are not deleted, because a copy of this cluster, or its original, may still use them.",
             newest.name
         ),
-        advice: "If a copy runs, give it a backup-url of its own. Then send RAFT.BACKUP ADOPT to the original. If this cluster was only \
-            moved, or has lost writes, send RAFT.BACKUP ADOPT to it."
+        advice: "If a copy runs, give it a backup-url of its own. When only one cluster uses this backup-url, send \
+            RAFT.BACKUP ADOPT to it."
             .to_owned(),
         since_ms: None,
     })

@@ -2,28 +2,16 @@
 //!
 //! | file | how |
 //! |---|---|
-//! | [`proxies`] | a proxy before each node: everything runs on one host, without privileges |
+//! | [`Proxies`] | a proxy before each node: everything runs on one host, without privileges |
 //! | [`namespaces`] | a network namespace for each node: the kernel drops packets, and TCP has to cope |
 
 mod namespaces;
-mod proxies;
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::time::Duration;
 
 use namespaces::Namespaces;
-use proxies::Proxies;
-
-/// What happens to everything that goes from one node to another.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rule {
-    /// Nothing arrives until the rule is lifted; then what waited does, as after a repaired cable.
-    pub(crate) cut: bool,
-    /// Everything arrives so much later.
-    pub(crate) delay: Duration,
-    /// The losses per thousand: chunks of a stream, which breaks, or packets, which are sent again.
-    pub(crate) lost_permille: u32,
-}
+use tests::process::Proxies;
+pub(crate) use tests::process::Rule;
 
 /// How the nodes of a run are connected.
 pub(crate) enum Network {
@@ -46,7 +34,7 @@ impl Network {
         if in_namespaces {
             Self::Namespaces(Namespaces::new())
         } else {
-            Self::Proxies(Proxies::new())
+            Self::Proxies(Proxies::default())
         }
     }
 

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::Rng as _;
@@ -13,7 +14,16 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
-use super::Rule;
+/// What happens to everything that goes from one node to another.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Rule {
+    /// Nothing arrives until the rule is lifted; then what waited does, as after a repaired cable.
+    pub cut: bool,
+    /// Everything arrives so much later.
+    pub delay: Duration,
+    /// The losses per thousand: chunks of a stream, which breaks, or packets, which are sent again.
+    pub lost_permille: u32,
+}
 
 /// Where the first frame of a connection says who dials: behind the frame's header, the magic, version, purpose and cluster id.
 const FROM_AT: usize = 9 + 6 + 2 + 1 + 16;
@@ -35,7 +45,7 @@ struct Door {
 }
 
 /// All proxies.
-pub(crate) struct Proxies {
+pub struct Proxies {
     rules: Arc<watch::Sender<Rules>>,
     /// Which node has which place, by node id.
     places: Arc<watch::Sender<HashMap<u64, usize>>>,
@@ -44,8 +54,8 @@ pub(crate) struct Proxies {
     runtime: tokio::runtime::Runtime,
 }
 
-impl Proxies {
-    pub(super) fn new() -> Self {
+impl Default for Proxies {
+    fn default() -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -57,9 +67,11 @@ impl Proxies {
             runtime: runtime.expect("a runtime"),
         }
     }
+}
 
+impl Proxies {
     /// Stands at `port` before the node at `place`, which listens at `target`.
-    pub(super) fn stand_before(&self, place: usize, port: u16, target: u16) {
+    pub fn stand_before(&self, place: usize, port: u16, target: u16) {
         let door = Door {
             port,
             target,
@@ -70,7 +82,7 @@ impl Proxies {
     }
 
     /// The process at `place` is gone: its host refuses connections.
-    pub(super) fn close(&self, place: usize) {
+    pub fn close(&self, place: usize) {
         let mut doors = self.doors.lock();
         if let Some(task) = doors.get_mut(&place).and_then(|door| door.task.take()) {
             task.abort();
@@ -80,7 +92,7 @@ impl Proxies {
     }
 
     /// A process is there again.
-    pub(super) fn open(&self, place: usize) {
+    pub fn open(&self, place: usize) {
         let mut doors = self.doors.lock();
         let door = doors.get_mut(&place).expect("it stands there");
         if door.task.is_none() {
@@ -89,7 +101,7 @@ impl Proxies {
     }
 
     /// Nobody is at this place any more.
-    pub(super) fn forget(&self, place: usize) {
+    pub fn forget(&self, place: usize) {
         self.close(place);
         self.doors.lock().remove(&place);
     }
@@ -115,21 +127,21 @@ impl Proxies {
     }
 
     /// The node with this id is at this place.
-    pub(super) fn note_place(&self, id: u64, place: usize) {
+    pub fn note_place(&self, id: u64, place: usize) {
         self.places.send_modify(|places| {
             places.insert(id, place);
         });
     }
 
     /// From now on this holds from one node to another.
-    pub(super) fn set(&self, from: usize, to: usize, rule: Rule) {
+    pub fn set(&self, from: usize, to: usize, rule: Rule) {
         self.rules.send_modify(|rules| {
             rules.insert((from, to), rule);
         });
     }
 
     /// No rule holds any more.
-    pub(super) fn heal(&self) {
+    pub fn heal(&self) {
         self.rules.send_replace(Rules::new());
     }
 }
