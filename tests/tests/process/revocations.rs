@@ -343,6 +343,27 @@ fn on_a_partitioned_node() {
     revoked_users_get_nothing(Fault::Partition);
 }
 
+/// The leader ends the wait before the follower has heard of the change.
+#[test]
+fn a_revoked_wait_at_a_follower_ends_with_an_error_and_not_like_a_timeout() {
+    let cluster = Cluster::start(&[]);
+    let leader = cluster.leader(None);
+    let (mut operator, node) = (
+        cluster.nodes[leader].client(),
+        &cluster.nodes[(leader + 1) % 3],
+    );
+    for _ in 0..20 {
+        run(&mut operator, "worker", GRANT);
+        let mut worker = Connection::open("worker", &KINDS[0], node.port());
+        until("it waits", || {
+            (node.client().info("clients", "blocked_clients") == "1").then_some(())
+        });
+        run(&mut operator, "worker", "ACL SETUSER USER reset");
+        let reply = worker.client.reply().expect("a reply");
+        assert!(reply.is_error(), "{reply:?}");
+    }
+}
+
 #[test]
 fn a_deleted_user_stays_deleted_on_a_majority_that_restarts_without_a_quorum() {
     let mut cluster = Cluster::start(&[]);

@@ -207,8 +207,8 @@ impl WaitingConnection<'_> {
     ) -> WaitCleanup {
         let (client, ending) = (&self.session.client, self.ending.get());
         if matches!(outcome, Ok(None)) && self.session.login.version() > 0 {
-            // The leader may have ended the wait because of a change that this node has missed.
-            users::make_current(self.shared).await;
+            // The leader may have ended the wait because of a change that has not reached this node yet.
+            users::try_confirm(self.shared).await;
         }
         let is_closed = ending == Some(Ending::Abruptly)
             || client.is_killed()
