@@ -27,6 +27,8 @@ ROWS = (
     ("GET", "-t get", 16, 400_000),
     ("SET", "-t set", 1, 30_000),
     ("SET", "-t set", 16, 200_000),
+    ("PUBLISH", "publish channel message", 1, 40_000),
+    ("PUBLISH", "publish channel message", 16, 400_000),
     ("MSET", "-t mset", 1, 20_000),
     ("MSET", "-t mset", 16, 40_000),
     ("HSET", "-t hset", 16, 200_000),
@@ -42,7 +44,8 @@ ROWS = (
 
 FILL_REQUESTS = 300_000
 
-RULES = ("on", ">pw", "~key:*", "~large", "~myhash", "~myset", "+@read", "+@write", "-@dangerous", "+config|get")
+PATTERNS = ("~key:*", "~large", "~myhash", "~myset", "&channel")
+RULES = ("on", ">pw", *PATTERNS, "+@read", "+@write", "+publish", "-@dangerous", "+config|get")
 LOGIN = ("--user", "app", "-a", "pw")
 
 Turn = list[Benchmark]
