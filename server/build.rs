@@ -23,6 +23,7 @@ const SOURCES: &[&str] = &[
     "transport/src",
     "../Cargo.lock",
     "../resp/src",
+    "../storage/keyspace/src",
     "../storage/proto",
     "../storage/src",
 ];

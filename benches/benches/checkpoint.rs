@@ -10,8 +10,8 @@ use base::os::allocator::Mimalloc;
 use benches::{Batching, Sink, key, open, set_all};
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
+use keyspace::dataset::{Checkpoint, CheckpointDone, Dataset};
 use parking_lot::Mutex;
-use storage::dataset::{Checkpoint, CheckpointDone, Dataset};
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};
 

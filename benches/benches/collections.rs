@@ -7,10 +7,10 @@ use std::sync::Arc;
 use base::os::allocator::Mimalloc;
 use benches::{ENTRY_WRITES, NOW_MS, Sink, VALUE, draws, open};
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use storage::dataset::{Dataset, Txn};
+use keyspace::dataset::{Dataset, Txn};
+use keyspace::types::End;
+use keyspace::types::stream::{IdRequest, StreamId};
 use storage::ids::{DbIndex, LogIndex, Term};
-use storage::types::End;
-use storage::types::stream::{IdRequest, StreamId};
 
 #[global_allocator]
 static ALLOCATOR: Mimalloc = Mimalloc;

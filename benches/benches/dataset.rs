@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 use base::os::allocator::Mimalloc;
 use benches::{Batching, ENTRY_WRITES, NOW_MS, Sink, draws, key, open, set_all};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group};
-use storage::dataset::Dataset;
+use keyspace::dataset::Dataset;
+use keyspace::types::{Edit, StringValue};
 use storage::engine::Engine;
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::ids::{DbIndex, LogIndex, Term};
-use storage::types::{Edit, StringValue};
 
 /// What the server uses: size classes decide what a key costs.
 #[global_allocator]

@@ -14,6 +14,7 @@ use base::os::allocator::Mimalloc;
 use benches::{NOW_MS, VALUE, draws, open};
 use bytes::{Bytes, BytesMut};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
+use keyspace::dataset::RECORD_FORMAT;
 use machine::{Machine, framing};
 use parking_lot::RwLock;
 use prost::Message;
@@ -297,6 +298,7 @@ impl Node {
             log_cache_bytes: 1 << 20,
             snapshot_dir: dir.join("snapshots"),
             boot: storage::peer_storage::marks::Boot::UNKNOWN,
+            record_format: RECORD_FORMAT,
         };
         let storage = PeerStorage::open(engines, FIRST_REGION, options).expect("it opens");
         let config = PeerConfig {

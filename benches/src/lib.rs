@@ -13,7 +13,7 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use storage::dataset::{Dataset, DatasetOptions, Expiry};
+use keyspace::dataset::{Dataset, DatasetOptions, Expiry};
 use storage::engine::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};
 use storage::ids::{FIRST_REGION, LogIndex, Term};
 

@@ -11,7 +11,7 @@
 //! | `00 03` region:u64 `02` index:u64 | one log entry | raft | no |
 //! | `00 04` | BootstrapState | raft | no |
 //! | `00 05` region:u64 | life cycle stage and replica id: see [`crate::peer_storage::life`] | raft | no |
-//! | `01` slot:u16 db:u8 … | data records; the part after the slot belongs to [`crate::dataset`] | kv | yes |
+//! | `01` slot:u16 db:u8 … | data records; the part after the slot belongs to `keyspace::dataset` | kv | yes |
 //!
 //! A Region's records are those of its slots plus its system records: two ranges, [`system_records`] and
 //! [`data_records`]. No other replicated state may be written by a checkpoint, or a snapshot would miss it.

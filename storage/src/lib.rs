@@ -1,7 +1,7 @@
-//! The storage layer: all data that a node keeps in memory and on disk.
+//! The storage layer: the storage engines, the Raft log, snapshots, and the messages that nodes store and exchange.
 //!
-//! This crate is at the bottom of the workspace and depends on no other TinyKV crate. `commands` and `machine` read and change keys through
-//! [`dataset`], and `raftstore` persists the Raft log through [`peer_storage`]. A *Region* is a shard with its own Raft group, and a *Peer*
+//! This crate is at the bottom of the workspace and depends on no other TinyKV crate. `raftstore` persists the Raft log through
+//! [`peer_storage`], and `keyspace` stores keys and values in an [`engine`]. A *Region* is a shard with its own Raft group, and a *Peer*
 //! is the replica of a Region on one node. A node has two kinds of storage engine: the *raft engine* stores the Raft logs, and a
 //! *kv engine* stores the data of one Region.
 //!
@@ -18,24 +18,16 @@
 //! | [`overrides`] | The values set by CONFIG SET that apply to all nodes |
 //! | [`peer_storage`] | The Raft log and state of one Peer: `append`, `save_ready_state`, log compaction and invariants |
 //! | [`shard`] | The assignment of slots to Regions, and the shard commands that change it |
-//! | [`skew`] | Conversion between Unix time and the Region's logical time, by which keys expire |
 //! | [`dirs`], [`paced`] | Directories that survive a power failure; large files that are flushed to disk while they are written |
 //! | [`snapshot`] | Raft snapshots: a checkpoint of a Region as a stream of checksummed chunks, and its installation |
-//! | [`dataset`] | The in-memory data of a Region: databases, objects, expiry, and the changed records that a checkpoint writes to disk |
-//! | `cpu_cache` | CPU prefetching of memory that will be read soon |
 //! | [`random`] | Deterministic pseudo-random numbers from a seed |
-//! | [`shared_map`] | An ordered map whose clones share memory |
 //! | [`sum`] | Byte counts that are summed over the Regions of a node |
-//! | [`rdb`] | DUMP payloads and RDB files |
-//! | [`types`] | The in-memory data types, with a flat encoding for small values and dedicated structures for large values |
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
 #![cfg_attr(
     test,
     allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)
 )]
 
-mod cpu_cache;
-pub mod dataset;
 pub mod dirs;
 pub mod engine;
 pub mod error;
@@ -47,12 +39,8 @@ pub mod paced;
 pub mod peer_storage;
 pub mod proto;
 pub mod random;
-pub mod rdb;
 pub mod shard;
-pub mod shared_map;
-pub mod skew;
 pub mod snapshot;
 pub mod sum;
-pub mod types;
 
 pub use error::{Error, Result};

@@ -1,8 +1,7 @@
-//! All tests of this package's public side in one program: it is compiled and linked once. `cargo test -p tinykv-storage dataset::` runs a
+//! All tests of this package's public side in one program: it is compiled and linked once. `cargo test -p tinykv-storage raft_log::` runs a
 //! part.
 
 mod damage;
-mod dataset;
 mod engines;
 mod lost_files;
 mod raft_log;

@@ -338,7 +338,10 @@ fn module_of(path: &[&str]) -> String {
     const TOPICS: &str = "catalog checkpoint cold format memory sharded unlocked watch";
     let is_topic = TOPICS.split(' ').any(|topic| topic == path[0]);
     let is_module = |name: &&str| {
-        let below = root().join("storage/src/dataset").join(path[0]).join(name);
+        let below = root()
+            .join("storage/keyspace/src/dataset")
+            .join(path[0])
+            .join(name);
         below.is_dir() || below.with_extension("rs").exists()
     };
     let second = path.get(1).copied().filter(|_| is_topic);
@@ -349,7 +352,7 @@ fn module_of(path: &[&str]) -> String {
 fn the_modules_of_the_data_set_have_no_import_cycle() {
     let mut imports: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (name, text) in all() {
-        let file = name.strip_prefix("storage/src/dataset/");
+        let file = name.strip_prefix("storage/keyspace/src/dataset/");
         let Some(file) = file.filter(|file| *file != "mod.rs") else {
             continue;
         };

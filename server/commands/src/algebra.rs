@@ -1,7 +1,7 @@
 //! What the unions, intersections and differences of sets and of sorted sets share.
 
-use storage::dataset::{Object, Selection, View};
-use storage::types::Limits;
+use keyspace::dataset::{Object, Selection, View};
+use keyspace::types::Limits;
 
 use super::budget;
 use super::error::{CommandError, CommandResult};

@@ -11,10 +11,10 @@
 //! An entry carries its leader's limit; below [`storage::level::BOUNDED_COMMANDS`] it has no limit. All replicas must refuse the same
 //! commands. So estimates depend only on the arguments and the data, never on which keys are in memory. Changing one needs a new level.
 
+use keyspace::dataset::{Object, Txn, View};
+use keyspace::types::Item;
 use resp::{Mark, Writer};
-use storage::dataset::{Object, Txn, View};
 use storage::level::BUDGETED_DUMPS;
-use storage::types::Item;
 
 use super::error::{CommandError, CommandResult};
 use super::spec::{DataCommand, Flags, Group};

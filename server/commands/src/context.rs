@@ -2,11 +2,11 @@
 
 use std::cell::{Cell, RefCell};
 
-use storage::dataset::{Object, Txn, View};
+use keyspace::dataset::{Object, Txn, View};
+use keyspace::skew::ClockSkew;
+use keyspace::types::table::Cursors;
 use storage::level::{COMMON_CURSORS, Level, WALL_CLOCK_TIMES};
 use storage::random;
-use storage::skew::ClockSkew;
-use storage::types::table::Cursors;
 
 use crate::effects::Effects;
 

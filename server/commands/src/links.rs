@@ -1,8 +1,8 @@
-//! Keys whose values name each other: see [`storage::types::relations`].
+//! Keys whose values name each other: see [`keyspace::types::relations`].
 
+use keyspace::dataset::{Txn, View};
+use keyspace::types::relations::Relations;
 use storage::Result;
-use storage::dataset::{Txn, View};
-use storage::types::relations::Relations;
 
 use crate::budget;
 use crate::error::{CommandError, CommandResult};

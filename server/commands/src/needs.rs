@@ -1,13 +1,13 @@
 //! The part of a collection that a command needs, derived from its arguments. The arguments start with the command's name. If a large
-//! collection is only on disk, only that part is read: see [`storage::dataset::Txn::focus`].
+//! collection is only on disk, only that part is read: see [`keyspace::dataset::Txn::focus`].
 //!
 //! A row names one of these functions ([`super::traits::Traits::selection`]). Families with ordered elements define more such functions.
 //! The command itself validates the arguments.
 
+use keyspace::dataset::{ElementNames, KeyNeed, Selection};
+use keyspace::types::{Drawn, Limits};
 use smallvec::{SmallVec, smallvec};
-use storage::dataset::{ElementNames, KeyNeed, Selection};
 use storage::level;
-use storage::types::{Drawn, Limits};
 
 use super::args::Args;
 use super::error::CommandResult;
@@ -203,7 +203,7 @@ fn walk(args: &mut Args<'_>) -> CommandResult<(u64, usize)> {
 
 #[cfg(test)]
 mod tests {
-    use storage::types::End;
+    use keyspace::types::End;
 
     use super::*;
     use crate::table::data_commands;

@@ -2,7 +2,7 @@
 
 /// An integer in canonical form: no sign but `-`, no leading zero, no space, no `-0`.
 pub fn parse_i64(text: &[u8]) -> Option<i64> {
-    storage::types::parse_int(text)
+    keyspace::types::parse_int(text)
 }
 
 /// Like [`parse_i64`], but `None` for a negative integer.

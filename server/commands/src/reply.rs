@@ -1,7 +1,7 @@
 //! Parts of replies that several families write.
 
+use keyspace::types::Item;
 use resp::{Protocol, Writer};
-use storage::types::Item;
 
 /// An element as a bulk string.
 pub(crate) fn write_item(item: Item<'_>, out: &mut Writer<'_>) {

@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
+use keyspace::dataset::Object;
+use keyspace::types::{HashRef, Item, SetRef, SortedSetRef};
 use resp::{Mark, Protocol, Writer};
-use storage::dataset::Object;
-use storage::types::{HashRef, Item, SetRef, SortedSetRef};
 
 use super::args::Args;
 use super::budget::Budget;

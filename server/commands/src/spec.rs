@@ -1,8 +1,8 @@
 //! A command's metadata: one row of a family's table.
 
+use keyspace::types::Kind;
 use resp::Writer;
 use storage::level::{self, Level};
-use storage::types::Kind;
 
 use super::args::Args;
 use super::context::{ReadContext, WriteContext};
@@ -124,7 +124,7 @@ pub enum Group {
     Search,
     /// Strings that complete a prefix.
     Suggestions,
-    /// A [paged](storage::types::paged) type.
+    /// A [paged](keyspace::types::paged) type.
     Paged(Kind),
     /// Keys of any type.
     Generic,

@@ -1,7 +1,7 @@
 //! How a command runs when the slots are spread over several Regions.
 
+use keyspace::dataset::View;
 use resp::Writer;
-use storage::dataset::View;
 
 use crate::budget::Budget;
 use crate::error::CommandResult;

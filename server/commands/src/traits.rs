@@ -1,9 +1,9 @@
 //! Special rules for running a command, kept in its row beside the handler. Code that runs commands reads the row instead of comparing
 //! command names.
 
-use storage::dataset::{KeyNeed, Taken};
+use keyspace::dataset::{KeyNeed, Taken};
+use keyspace::types::{Kind, Limits};
 use storage::level::{Level, WAITS};
-use storage::types::{Kind, Limits};
 
 use super::cost::Cost;
 use super::needs::{KeyNeeds, NeedsFn};
@@ -30,7 +30,7 @@ pub enum Time {
     LongIf(fn(&[&[u8]]) -> bool),
 }
 
-/// Where a command's arguments hold a Unix time. The leader translates it to the Region's time ([`storage::skew`]).
+/// Where a command's arguments hold a Unix time. The leader translates it to the Region's time ([`keyspace::skew`]).
 #[derive(Clone, Copy, Debug)]
 pub enum UnixTime {
     /// The second argument after the name. Holds its unit in milliseconds, and the equivalent command that takes milliseconds.
@@ -77,7 +77,7 @@ pub enum ItemFailure {
 pub type ArgsTest = fn(&[&[u8]]) -> bool;
 
 /// See [`Traits::redefines_index`].
-pub type RedefinesIndex = fn(&storage::dataset::Txn<'_>, &[&[u8]]) -> bool;
+pub type RedefinesIndex = fn(&keyspace::dataset::Txn<'_>, &[&[u8]]) -> bool;
 
 /// See [`Traits::adds_labels`].
 pub type LabelsTest = fn(&[&[u8]], has_labels: bool) -> bool;
@@ -529,7 +529,7 @@ impl DataCommand {
             return form.level;
         }
         if let Some(payload) = self.traits.payload.and_then(|at| args.get(at)) {
-            return self.spec.level.max(storage::rdb::level_of(payload));
+            return self.spec.level.max(keyspace::rdb::level_of(payload));
         }
         if self.traits.waits.is_some() && self.timeout_ms(args).is_some() {
             return self.spec.level.max(WAITS);

@@ -4,9 +4,9 @@
 //! ([`super::spec::Command::probe`]), which runs first. The probe replies only when it is certain that nothing would change. It leaves all
 //! doubtful cases, including errors, to the write itself.
 
+use keyspace::dataset::Object;
+use keyspace::types::{Item, Kind};
 use resp::Writer;
-use storage::dataset::Object;
-use storage::types::{Item, Kind};
 
 use super::context::ReadContext;
 use super::number::parse_f64;

@@ -3,11 +3,11 @@
 //! Their handlers never block: inside a transaction or a script they return null at once. `route::wait` decides which clients wait,
 //! and where. The command's row ([`Blocking`]) gives it the keys, the timeout, and the test for available data.
 
+use keyspace::dataset::{Object, View};
+use keyspace::types::Kind;
+use keyspace::types::stream::StreamId;
 use resp::Frame;
-use storage::dataset::{Object, View};
 use storage::level::{Level, REDIS_8};
-use storage::types::Kind;
-use storage::types::stream::StreamId;
 
 use super::args::Args;
 use super::context::ReadContext;

@@ -1,14 +1,14 @@
-//! How many source elements a write visits. A long write is executed speculatively, without the lock: see [`storage::dataset::Speculation`].
+//! How many source elements a write visits. A long write is executed speculatively, without the lock: see [`keyspace::dataset::Speculation`].
 //!
 //! A row names its [`Work`] only if the command does not depend on the entry's time, and changes one key or splits into steps that do.
 //! Reads report their work themselves ([`super::context::ReadContext::defers`]).
 
 use bytes::Bytes;
+use keyspace::dataset::{Object, SourceKey, SpeculativeEffect, TargetKey, Txn, View};
+use keyspace::types::Limits;
 use resp::Protocol;
 use smallvec::SmallVec;
-use storage::dataset::{Object, SourceKey, SpeculativeEffect, TargetKey, Txn, View};
 use storage::level::EARLY_DELIVERIES;
-use storage::types::Limits;
 
 use super::args::Args;
 use super::error::CommandResult;

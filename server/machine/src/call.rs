@@ -15,12 +15,12 @@ use commands::error::{CommandError, CommandResult};
 use commands::spec::{DataCommand, DataHandler, Flags, Group};
 use commands::table::{Lookup, data_commands};
 use commands::unchanged::{Probe, Unchanged};
+use keyspace::dataset::{KeyEvent, MISSED, Txn, UnreadKey, View};
+use keyspace::skew::ClockSkew;
+use keyspace::types::Limits;
 use resp::Writer;
-use storage::dataset::{KeyEvent, MISSED, Txn, UnreadKey, View};
 use storage::ids::DbIndex;
 use storage::proto::command::{ExpiredKey, Lack, Request};
-use storage::skew::ClockSkew;
-use storage::types::Limits;
 
 use crate::events::EventQueue;
 use crate::events::invalidations::Invalidations;

@@ -5,13 +5,13 @@ use std::cell::{Cell, RefCell};
 use base::acl::databases::DbCount;
 use bytes::{Bytes, BytesMut};
 use commands::effects::Effects;
+use keyspace::dataset::{Dataset, Txn};
+use keyspace::skew::ClockSkew;
+use keyspace::types::Limits;
 use prost::Message;
-use storage::dataset::{Dataset, Txn};
 use storage::ids::{LogIndex, Term};
 use storage::level::Level;
 use storage::proto::command::{ExpiredKey, Lack, RaftCmdRequest, RaftCmdResponse, RequestHeader};
-use storage::skew::ClockSkew;
-use storage::types::Limits;
 
 use crate::events::invalidations::Invalidations;
 use crate::waits::blocked_clients::EntryWaiters;

@@ -52,9 +52,9 @@ use commands::spec::Flags;
 use commands::table::data_commands;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 
+use keyspace::dataset::{Ahead, Dataset, LargeSlots, Taken, Txn, WARM_KEYS};
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
-use storage::dataset::{Ahead, Dataset, LargeSlots, Taken, Txn, WARM_KEYS};
 use storage::ids::{DB_COUNT, DbIndex, LogIndex, Term};
 use storage::level::{self, Level};
 use storage::proto::command::{Origin, RaftCmdResponse, Request, RequestHeader, Upload};

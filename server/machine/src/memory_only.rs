@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
+use keyspace::dataset::Dataset;
 use parking_lot::Mutex;
-use storage::dataset::Dataset;
 use storage::ids::{LogIndex, Term};
 use storage::level::Level;
 use storage::proto::command::RaftCmdRequest;

@@ -10,11 +10,11 @@ use commands::context::{ReadContext, WriteContext};
 use commands::error::CommandError;
 use commands::spec::DataHandler;
 use commands::work;
+use keyspace::dataset::{Dataset, SpeculativeResult, Txn, View};
+use keyspace::skew::ClockSkew;
+use keyspace::types::Limits;
 use resp::{Protocol, Writer};
-use storage::dataset::{Dataset, SpeculativeResult, Txn, View};
 use storage::proto::command::{RaftCmdRequest, Request};
-use storage::skew::ClockSkew;
-use storage::types::Limits;
 
 use crate::call::Call;
 use crate::request::framing;

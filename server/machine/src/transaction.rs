@@ -5,9 +5,9 @@ use std::cell::Cell;
 use base::notify::pubsub::Space;
 use commands::spec::DataHandler;
 use resp::Writer;
-use storage::dataset::has_hash_tag;
 use storage::ids::LogIndex;
 use storage::proto::command::{Published, Request, Transaction};
+use storage::shard::has_hash_tag;
 
 use crate::request::framing;
 use crate::{Call, Execution, RegionEvent, database, protocol, script};

@@ -10,8 +10,8 @@
 //! | `vector_set` | Vector sets |
 //! | `array` | Arrays |
 //!
-//! Each type has a table of commands and a [`Format`](storage::types::paged::Format). It keeps all its state in a [paged
-//! value](storage::types::paged). As a result, a type needs no code of its own for checkpoints, cold keys (keys that are only on disk),
+//! Each type has a table of commands and a [`Format`](keyspace::types::paged::Format). It keeps all its state in a [paged
+//! value](keyspace::types::paged). As a result, a type needs no code of its own for checkpoints, cold keys (keys that are only on disk),
 //! slot moves or rollbacks.
 //!
 //! JSON, Bloom filters and the search commands are in `commands`.
@@ -27,7 +27,7 @@ mod value;
 mod vector_set;
 
 use commands::Families;
-use storage::types::paged::Formats;
+use keyspace::types::paged::Formats;
 
 inventory::submit!(Families(&[
     timeseries::COMMANDS,

@@ -2,9 +2,9 @@
 
 use commands::context::ReadContext;
 use commands::error::{CommandError, CommandResult};
-use storage::dataset::{PagedObject, Txn, View};
-use storage::types::Kind;
-use storage::types::paged::{Pages, PagesMut};
+use keyspace::dataset::{PagedObject, Txn, View};
+use keyspace::types::Kind;
+use keyspace::types::paged::{Pages, PagesMut};
 
 /// A value whose type is checked.
 pub(crate) struct Value<'a>(PagedObject<'a>, Kind);

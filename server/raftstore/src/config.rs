@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use keyspace::types::Limits;
 use parking_lot::RwLock;
 use storage::ids::{LogIndex, PeerId, RegionId, StoreId};
 use storage::level::Level;
 use storage::proto::command as pb;
-use storage::types::Limits;
 
 use crate::election::MAX_GROWTH;
 use crate::election::priority::SharedPriority;

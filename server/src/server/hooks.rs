@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use base::config::directives::Directive;
 use base::config::{Settings, collections, insight, search, series, tls};
+use keyspace::dataset::Dataset;
 use node::client::closing;
 use node::region::Region;
 use node::services::Shared;
 use raftstore::{SharedLimits, SharedPriority, UpgradeHold};
-use storage::dataset::Dataset;
 
 pub(super) fn install(
     shared: &Arc<Shared>,
@@ -98,7 +98,7 @@ pub(super) fn install(
 
 /// Sets how key accesses are counted for LFU.
 pub(super) fn set_counting(settings: &Settings) {
-    storage::dataset::set_counting(settings.lfu_log_factor, settings.lfu_decay_minutes);
+    keyspace::dataset::set_counting(settings.lfu_log_factor, settings.lfu_decay_minutes);
 }
 
 fn limit_memory(dataset: &mut Dataset, settings: &Settings) {

@@ -11,6 +11,7 @@ use base::insight::{Insight, LatencyEvent};
 use base::os::allocator;
 use base::os::folders;
 use base::os::{open_files, privacy};
+use keyspace::dataset::{Dataset, DatasetOptions, FlushedRecords, RECORD_FORMAT};
 use machine::Machine;
 use node::services::cache;
 use ops::cluster::directory::{self, Contents};
@@ -19,7 +20,6 @@ use raftstore::{
     LogPin, OpenDataset, PeerConfig, ReadLeases, RegionThreads, SharedIdentity, SharedLimits,
     SharedPriority, StoreOptions, StoreThread, UpgradeHold, boot,
 };
-use storage::dataset::{Dataset, DatasetOptions, FlushedRecords};
 use storage::dirs;
 use storage::engine::lsm::{LsmEngine, LsmOptions, SharedCache};
 use storage::engine::reserve::Reserve;
@@ -261,6 +261,7 @@ pub(super) fn open_storage(
         log_cache_bytes: part_of_memory(settings, LOG_CACHE_BYTES as u64, LOG_CACHE_PARTS) as usize,
         snapshot_dir: identity::snapshot_dir(&settings.dir),
         boot: boot::present(),
+        record_format: RECORD_FORMAT,
     };
     PeerStorage::open(engines.clone(), region, options)
 }

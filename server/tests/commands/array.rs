@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use keyspace::rdb::file::{FilePart, FileReader};
+use keyspace::rdb::{self, Value};
+use keyspace::types::Kind;
+use keyspace::types::paged::Format;
 use resp::Frame;
 use storage::level::{EXACT_LAST_ITEMS, NEWEST, PAGED_TYPES};
 use storage::random;
-use storage::rdb::file::{FilePart, FileReader};
-use storage::rdb::{self, Value};
-use storage::types::Kind;
-use storage::types::paged::Format;
 
 use super::cluster::{Cluster, Mode};
 use super::script_work::Replica;

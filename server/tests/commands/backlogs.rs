@@ -4,12 +4,12 @@
 
 use std::ops::Range;
 
+use keyspace::types::Limits;
 use prost::Message;
 use storage::engine::Reader;
 use storage::ids::{DbIndex, FIRST_REGION};
 use storage::level::{BACKLOGS, Level, NEWEST};
 use storage::proto::command::RaftCmdRequest;
-use storage::types::Limits;
 use storage::{keys, random};
 
 use super::load::{comparable, entry, seeds};

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use commands::context::ReadContext;
 use commands::spec::DataCommand;
+use keyspace::dataset::{Dataset, DatasetOptions, KeyEvent, MISSED};
+use keyspace::skew::ClockSkew;
 use machine::{Call, Machine, Ran, ReadEffects, framing, protocol};
 use parking_lot::RwLock;
 use prost::Message;
 use resp::{Frame, FrameDecoder, Writer};
-use storage::dataset::{Dataset, DatasetOptions, KeyEvent, MISSED};
 use storage::engine::Engine;
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::memory::MemoryEngine;
@@ -20,7 +21,6 @@ use storage::proto::command::{
     DeleteExpired, RaftCmdRequest, Request, RequestHeader, SeriesDefaults,
 };
 use storage::proto::shard::ChangeSet;
-use storage::skew::ClockSkew;
 
 use super::private::{key_events, run_privately};
 
@@ -342,7 +342,7 @@ impl Cluster {
     pub(crate) fn whole_payload(&self, key: &[u8]) -> Vec<u8> {
         let dataset = self.leader.dataset.read();
         let view = dataset.view(Default::default(), self.now_ms);
-        storage::rdb::dump(&view.peek(key).unwrap().expect("a key"))
+        keyspace::rdb::dump(&view.peek(key).unwrap().expect("a key"))
     }
 
     /// What happened to keys since the last call.

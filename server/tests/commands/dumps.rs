@@ -2,17 +2,17 @@
 
 use std::io::Cursor;
 
+use keyspace::dataset::{NodeLimits, Object};
+use keyspace::rdb::file::{FileReader, FileWriter};
+use keyspace::rdb::{self, Dialect, Value};
+use keyspace::types::Kind;
+use keyspace::types::codec::Sink;
+use keyspace::types::codec::module::{ModuleReader, ModuleType, Writer};
 use machine::Call;
 use resp::Frame;
-use storage::dataset::{NodeLimits, Object};
 use storage::ids::{DbIndex, FIRST_REGION};
 use storage::level::{BUDGETED_DUMPS, LONGEST_TTLS, Level, NEWEST};
 use storage::random;
-use storage::rdb::file::{FileReader, FileWriter};
-use storage::rdb::{self, Dialect, Value};
-use storage::types::Kind;
-use storage::types::codec::Sink;
-use storage::types::codec::module::{ModuleReader, ModuleType, Writer};
 
 use super::replica::{NOW_MS, Replica};
 use crate::allocator::peak_of;

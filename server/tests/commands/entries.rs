@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use keyspace::dataset::{Dataset, DatasetOptions};
+use keyspace::types::Limits;
 use machine::{Machine, framing};
 use parking_lot::RwLock;
 use prost::Message;
 use resp::FrameDecoder;
-use storage::dataset::{Dataset, DatasetOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, Term};
 use storage::level::{self, Level};
 use storage::proto::command::{
     DeleteExpired, EvictedKey, ExpiredKey, RaftCmdRequest, Request, RequestHeader, SettingChange,
 };
-use storage::types::Limits;
 
 use super::show::show;
 

@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 
+use keyspace::types::Limits;
 use machine::Call;
 use proptest::prelude::{BoxedStrategy, Rng, Strategy};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use storage::level;
 use storage::proto::command::{RaftCmdRequest, Request, RequestHeader};
-use storage::types::Limits;
 
 use crate::commands::random::{self, Arguments};
 

@@ -267,7 +267,7 @@ fn old_representations_are_read() {
     let mut ours = Cluster::new(Mode::Direct, dir.path());
     let payload = |body: &[u8]| {
         let mut payload = [body, &9u16.to_le_bytes()].concat();
-        let checksum = storage::rdb::checksum(&payload);
+        let checksum = keyspace::rdb::checksum(&payload);
         payload.extend_from_slice(&checksum.to_le_bytes());
         payload
     };

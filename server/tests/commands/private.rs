@@ -12,15 +12,13 @@ use machine::{Call, Machine, Reach, RegionEvent, framing};
 use parking_lot::RwLock;
 use prost::Message;
 
-use storage::dataset::{
-    Dataset, HeldSource, KeyEvent, MISSED, Participants, PrivateDataset, slot_of,
-};
+use keyspace::dataset::{Dataset, HeldSource, KeyEvent, MISSED, Participants, PrivateDataset};
+use keyspace::types::Kind;
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, RegionId, Term};
 use storage::proto::command::{RaftCmdRequest, Request, WatchedKey};
 use storage::proto::remote::{HeldPage, HeldQuery};
 use storage::proto::shard::{ChangeSet, MovedKey, SlotRange};
-use storage::shard::Slots;
-use storage::types::Kind;
+use storage::shard::{Slots, slot_of};
 
 use super::load::{Load, comparable, entry, seeds};
 use super::random::{Arguments, text};

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use keyspace::dataset::{Checkpoint, Dataset, DatasetOptions, NodeLimits};
+use keyspace::skew::ClockSkew;
 use machine::{Call, Machine, Ran, ReadEffects, framing};
 use parking_lot::RwLock;
 use prost::Message;
 use resp::{Frame, FrameDecoder, Protocol, Writer};
-use storage::dataset::{Checkpoint, Dataset, DatasetOptions, NodeLimits};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, LogIndex, RegionId, Term};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdRequest, RaftCmdResponse, Request, RequestHeader};
 use storage::proto::shard::ChangeSet;
 use storage::proto::shard::SlotRange;
-use storage::skew::ClockSkew;
 
 /// The time of the entries of [`Replica::submit`].
 pub(super) const NOW_MS: u64 = 1_700_000_000_000;

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use keyspace::dataset::{Dataset, DatasetOptions};
+use keyspace::types::Limits;
 use machine::{Machine, framing};
 use parking_lot::RwLock;
 use prost::Message;
 use resp::{Frame, FrameDecoder};
-use storage::dataset::{Dataset, DatasetOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{FIRST_REGION, LogIndex, Term};
 use storage::level::{ANTIMERIDIAN, EARLY_DELIVERIES, Level, REDIS_8, SAFEGUARDS, SCRIPT_WORK};
 use storage::proto::command::{RaftCmdRequest, Request, RequestHeader};
-use storage::types::Limits;
 
 pub(super) struct Replica {
     machine: Machine,

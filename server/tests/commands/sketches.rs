@@ -1,8 +1,9 @@
 //! Cuckoo filters, Count-Min, Top-K and t-digest against exact counts, and with damaged payloads.
 
+use keyspace::rdb;
+use keyspace::types::paged::Format;
 use resp::Frame;
-use storage::types::paged::Format;
-use storage::{level, random, rdb};
+use storage::{level, random};
 
 use super::cluster::{Cluster, Mode};
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use keyspace::types::codec::module::Writer;
+use keyspace::types::paged::{Format, Paged};
+use keyspace::types::{Kind, ModuleType};
 use resp::Frame;
 use storage::random;
-use storage::types::codec::module::Writer;
-use storage::types::paged::{Format, Paged};
-use storage::types::{Kind, ModuleType};
 
 use super::cluster::{Cluster, Mode};
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use keyspace::rdb;
 use resp::Frame;
-use storage::{random, rdb};
+use storage::random;
 
 use super::cluster::{Cluster, Mode};
 

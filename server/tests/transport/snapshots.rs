@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, BytesMut};
+use keyspace::dataset::RECORD_FORMAT;
 use prost::Message as _;
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engine, WriteBatch};
@@ -55,7 +56,7 @@ fn source_of(id: RegionId, bytes: usize) -> SnapshotSource {
         batch.put(key.freeze(), vec![number as u8; 10_000]);
     }
     engine.write(batch, Durability::Synced).expect("written");
-    SnapshotSource::new(engine.view(), id).expect("a source")
+    SnapshotSource::new(engine.view(), id, RECORD_FORMAT).expect("a source")
 }
 
 /// The MsgSnapshot that goes with it.

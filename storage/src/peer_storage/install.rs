@@ -25,11 +25,10 @@ use super::marks::Marks;
 use super::sizes::LogSizes;
 use super::stubs::Stubs;
 use super::{PeerStorage, encode_local_state, forget_log};
-use crate::dataset::FlushedRecords;
 use crate::engine::{Durability, Engines, Scan, WriteBatch};
 use crate::ids::{LogIndex, RegionId, Term};
 use crate::proto::store::{PeerState, Region, RegionLocalState};
-use crate::snapshot::{ReceivedSnapshot, SnapshotRecords};
+use crate::snapshot::{ReceivedSnapshot, RecordFilter, RecordFormat, SnapshotRecords};
 use crate::{Error, Result, keys};
 
 impl PeerStorage {
@@ -74,6 +73,7 @@ impl PeerStorage {
             hard_state: &raised(hard_state, &file),
             stored_last_index: self.stored_last_index,
             marks: self.marks,
+            format: self.options.record_format,
         };
         installation.run()?;
         self.hard_state = installation.hard_state.clone();
@@ -118,6 +118,7 @@ pub(super) struct Installation<'a> {
     pub(super) hard_state: &'a HardState,
     pub(super) stored_last_index: LogIndex,
     pub(super) marks: Marks,
+    pub(super) format: RecordFormat,
 }
 
 impl Installation<'_> {
@@ -166,8 +167,7 @@ impl Installation<'_> {
             old: old_records.peekable(),
             new: self.file.records()?,
             next: None,
-            region: self.region_id,
-            flushed: FlushedRecords::default(),
+            is_live: (self.format.live_records)(self.region_id),
         };
         let applied = Bytes::from(self.file.apply_state().encode_to_vec());
         let head = std::iter::once(Ok((keys::apply_state(self.region_id), Some(applied))));
@@ -192,16 +192,14 @@ struct SnapshotMerge<'a> {
     new: SnapshotRecords,
     /// The record read ahead; `Some(None)` at the end.
     next: Option<Option<(Bytes, Bytes)>>,
-    region: RegionId,
-    flushed: FlushedRecords,
+    is_live: RecordFilter,
 }
 
 impl SnapshotMerge<'_> {
     /// Skips the records that a flush hides. A compaction drops those without a trace, so they could not cover an old record for long.
     fn next_live(&mut self) -> Result<Option<(Bytes, Bytes)>> {
         while let Some((key, value)) = self.new.next_record()? {
-            self.flushed.learn(self.region, &key, &value)?;
-            if !self.flushed.is_obsolete(&key, &value) {
+            if (self.is_live)(&key, &value)? {
                 return Ok(Some((key, value)));
             }
         }

@@ -57,7 +57,7 @@ use crate::engine::{Durability, Engine, Engines};
 use crate::ids::{LogIndex, RegionId, Term};
 use crate::level::Level;
 use crate::proto::store::{BootstrapState, PeerState, RaftLocalState, Region, RegionLocalState};
-use crate::snapshot::ReceivedSnapshot;
+use crate::snapshot::{ReceivedSnapshot, RecordFormat};
 use crate::sum::SumShare;
 use crate::{Error, Result, keys};
 use cache::LogCache;
@@ -86,6 +86,8 @@ pub struct PeerStorageOptions {
     pub snapshot_dir: PathBuf,
     /// The current boot of the machine. A log written in another boot may have lost its tail.
     pub boot: Boot,
+    /// Interprets the records in snapshots.
+    pub record_format: RecordFormat,
 }
 
 /// The Raft log and state of one Peer. Owned by `RawNode`.
@@ -301,7 +303,7 @@ impl PeerStorage {
 
 impl RegionLocalState {
     /// The state of a Region that installs no snapshot.
-    pub(crate) fn normal(region: Region) -> Self {
+    pub fn normal(region: Region) -> Self {
         Self {
             state: PeerState::Normal.into(),
             region: Some(region),

@@ -166,6 +166,7 @@ fn finish_installation(
         hard_state: &raised(&hard_state, &file),
         stored_last_index: LogIndex(local.last_index),
         marks: Marks::of(&local),
+        format: options.record_format,
     }
     .run()?;
     Ok(file.region())

@@ -15,7 +15,7 @@ use super::PeerStorage;
 use crate::Result;
 use crate::engine::Engine;
 use crate::ids::{LogIndex, RegionId};
-use crate::snapshot::{ReceivedSnapshot, SnapshotSource};
+use crate::snapshot::{ReceivedSnapshot, RecordFormat, SnapshotSource};
 
 /// Whether raft has asked for a snapshot, and the snapshot that is available.
 #[derive(Default)]
@@ -33,12 +33,13 @@ pub(super) struct SnapshotSlot {
 pub struct SnapshotTask {
     kv: Arc<dyn Engine>,
     region: RegionId,
+    format: RecordFormat,
 }
 
 impl SnapshotTask {
     /// The state of the newest durable checkpoint. O(1) in the size of the data.
     pub fn run(&self) -> Result<SnapshotSource> {
-        SnapshotSource::new(self.kv.view(), self.region)
+        SnapshotSource::new(self.kv.view(), self.region, self.format)
     }
 }
 
@@ -55,6 +56,7 @@ impl PeerStorage {
         Some(SnapshotTask {
             kv: Arc::clone(&self.engines.kv),
             region: self.region_id,
+            format: self.options.record_format,
         })
     }
 

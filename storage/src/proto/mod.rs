@@ -1,4 +1,4 @@
-//! Our own messages: what peers send each other and what is persisted. All but `convert` is generated from `storage/proto`.
+//! Our own messages: what peers send each other and what is persisted. The message types are generated from `storage/proto`.
 
 // Generated code is neither formatted nor documented here: the .proto files say what everything means.
 
@@ -15,6 +15,8 @@ pub mod convert;
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod insight;
+mod json_module;
+mod methods;
 /// Mirror of the `raft` crate's messages.
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]

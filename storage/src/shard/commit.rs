@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::Slots;
-use crate::dataset::slot_of;
+use super::slot_of;
 use crate::ids::{RegionId, Slot, Term};
 use crate::proto::command::commit_step::Step;
 use crate::proto::command::{Commit, Request};
@@ -82,7 +82,8 @@ pub struct CommitState {
 }
 
 impl CommitState {
-    pub(crate) fn of(record: CommitRecord) -> Self {
+    /// Restores the state from its record in a checkpoint.
+    pub fn of(record: CommitRecord) -> Self {
         let slots = Slots::of(&record.held_slots);
         Self {
             held: record.hold.map(|part| Arc::new(HeldSlots { part, slots })),
@@ -95,7 +96,8 @@ impl CommitState {
         }
     }
 
-    pub(crate) fn record(&self) -> CommitRecord {
+    /// The record that a checkpoint stores.
+    pub fn record(&self) -> CommitRecord {
         CommitRecord {
             hold: self.held.as_ref().map(|it| it.part),
             held_slots: self
@@ -154,7 +156,7 @@ impl CommitState {
     }
 
     /// Adds slots to the hold of a batch. The caller has checked that the Region serves them.
-    pub(crate) fn hold(&mut self, batch: u64, region: RegionId, slots: &[SlotRange]) -> bool {
+    pub fn hold(&mut self, batch: u64, region: RegionId, slots: &[SlotRange]) -> bool {
         let part = BatchPart {
             batch,
             region: region.get(),
@@ -173,7 +175,7 @@ impl CommitState {
     }
 
     /// Ends a hold. Returns whether the change set is to be applied. Without the hold it was applied before, or is empty.
-    pub(crate) fn release(&mut self, changes: &ChangeSet) -> bool {
+    pub fn release(&mut self, changes: &ChangeSet) -> bool {
         let part = changes.part.unwrap_or_default();
         self.last_released = self.last_released.max(part.batch);
         let Some(held) = self.held.take_if(|it| it.part == part) else {
@@ -253,7 +255,7 @@ impl CommitState {
     }
 
     /// Takes the state that a move brings.
-    pub(crate) fn take_over(&mut self, record: &CommitRecord) {
+    pub fn take_over(&mut self, record: &CommitRecord) {
         self.last_released = self.last_released.max(record.last_released);
         self.changed_after = self.changed_after.max(record.last_released);
         if record.last_decided > 0 {
@@ -263,7 +265,7 @@ impl CommitState {
     }
 
     /// Drops the decisions, because another Region has them.
-    pub(crate) fn resign(&mut self) {
+    pub fn resign(&mut self) {
         (self.last_decided, self.term, self.unreleased) = (0, 0, Vec::new());
     }
 

@@ -102,14 +102,15 @@ impl Shard {
     /// Marks the cluster as unbalanced until the balancer checks it again, for example after a change of the Root's members.
     ///
     /// No later shard command may depend on this, not even through the revision: a restore does not execute membership changes.
-    pub(crate) fn mark_unbalanced(&mut self, now_ms: u64) {
+    pub fn mark_unbalanced(&mut self, now_ms: u64) {
         let map = &mut self.map;
         if std::mem::take(&mut map.is_balanced) {
             (map.since_ms, map.moved_slots) = (now_ms, 0);
         }
     }
 
-    pub(crate) fn forget_stores(&mut self) {
+    /// Removes every reference to a node from the map, and turns replica placement off.
+    pub fn forget_stores(&mut self) {
         self.end_copy(self.map.since_ms);
         self.map.leaving.clear();
         self.map.placements.clear();

@@ -16,6 +16,7 @@
 //! Every shard command may arrive late, or twice. It names its move or the map's revision, and does nothing if that is stale.
 
 pub mod commit;
+mod key_slot;
 mod map;
 mod moves;
 mod owners;
@@ -28,9 +29,9 @@ pub mod survivor;
 use bytes::Bytes;
 use prost::Message;
 
+pub use self::key_slot::{has_hash_tag, slot_of};
 pub use self::owners::Owners;
 pub use self::slots::Slots;
-use crate::dataset::slot_of;
 use crate::ids::{FIRST_REGION, RegionId, Slot};
 use crate::proto::command::{Request, Transaction};
 use crate::proto::shard::shard_command::Action;
@@ -87,7 +88,7 @@ impl Shard {
     }
 
     /// Its system record. `None` in a cluster that never was sharded.
-    pub(crate) fn record(&self) -> Option<Bytes> {
+    pub fn record(&self) -> Option<Bytes> {
         (self.is_sharded() || self.map.revision > 0).then(|| self.to_state().encode_to_vec().into())
     }
 
@@ -150,11 +151,12 @@ impl Shard {
     }
 
     /// How often SCRIPT FLUSH was sent, as of that version.
-    pub(crate) fn script_flushes(&self) -> u64 {
+    pub fn script_flushes(&self) -> u64 {
         self.state.script_flushes
     }
 
-    pub(crate) fn set_catalog(&mut self, version: u64, script_flushes: u64) {
+    /// Records the version of the catalog that this Region has, and how often SCRIPT FLUSH was sent up to that version.
+    pub fn set_catalog(&mut self, version: u64, script_flushes: u64) {
         (self.state.catalog, self.state.script_flushes) = (version, script_flushes);
     }
 
@@ -205,7 +207,8 @@ impl Shard {
                 .any(|watched| self.has_moved_since(&watched.key, transaction.last_commit))
     }
 
-    pub(crate) fn has_moved_since(&self, key: &[u8], last_commit: u64) -> bool {
+    /// Whether the slot of `key` has changed its owner in a move after `last_commit`.
+    pub fn has_moved_since(&self, key: &[u8], last_commit: u64) -> bool {
         self.last_commit() > last_commit && self.owners.of(slot_of(key)).version > last_commit
     }
 

@@ -42,7 +42,7 @@ impl Shard {
     }
 
     /// Begins a move at its target. The caller has checked that the slots are empty here.
-    pub(crate) fn expect(&mut self, plan: &Move) -> bool {
+    pub fn expect(&mut self, plan: &Move) -> bool {
         self.incoming() == Some(plan)
             || (plan.target == self.region.get()
                 && self.catalog() >= plan.catalog
@@ -61,7 +61,8 @@ impl Shard {
         counts
     }
 
-    pub(crate) fn count_chunk(&mut self) {
+    /// Counts one more chunk of the open move, if there is one.
+    pub fn count_chunk(&mut self) {
         if let Some(open) = &mut self.state.open {
             open.chunks += 1;
         }
@@ -88,7 +89,8 @@ impl Shard {
         true
     }
 
-    pub(crate) fn abort(&mut self, id: u64) -> bool {
+    /// Cancels the move `id`, and prevents it from starting later. Returns whether it was open.
+    pub fn abort(&mut self, id: u64) -> bool {
         self.state.last_move = self.state.last_move.max(id);
         let is_open = self.plan_of(id).is_some();
         if is_open {
@@ -99,7 +101,7 @@ impl Shard {
     }
 
     /// The target learns the decision.
-    pub(crate) fn release(&mut self, decision: &Decision) -> bool {
+    pub fn release(&mut self, decision: &Decision) -> bool {
         match decision.is_committed {
             true => self.commit(decision.id),
             false => self.abort(decision.id),
@@ -107,7 +109,7 @@ impl Shard {
     }
 
     /// Aborts the open move, because a flush has deleted keys that the move has copied.
-    pub(crate) fn abort_for_flush(&mut self) {
+    pub fn abort_for_flush(&mut self) {
         assert!(
             !self.is_held(),
             "Region {}: a flush during a hold",

@@ -81,7 +81,7 @@ impl Shard {
     }
 
     /// Turns the state of a lost Region's replica into the initial state of the recovered Region.
-    pub(crate) fn become_recovered(&mut self, recovered: RegionId, owners: &[Owner]) {
+    pub fn become_recovered(&mut self, recovered: RegionId, owners: &[Owner]) {
         assert!(
             self.open().is_none(),
             "Region {}: a move is open",
@@ -96,7 +96,7 @@ impl Shard {
     }
 
     /// Places the Regions other than the Root. `initial_members` returns the initial members of the nth one, counted from 0.
-    pub(crate) fn place(&mut self, replicas: u32, initial_members: impl Fn(usize) -> Vec<StoreId>) {
+    pub fn place(&mut self, replicas: u32, initial_members: impl Fn(usize) -> Vec<StoreId>) {
         let mut regions = std::mem::take(&mut self.map.regions);
         for (nth, region) in regions.iter_mut().enumerate() {
             set_initial_members(region, &initial_members(nth));

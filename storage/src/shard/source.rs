@@ -48,7 +48,7 @@ impl Shard {
     }
 
     /// Ends the copy, so the balancer spreads the slots again. The revision stays, because earlier shard commands do no harm.
-    pub(crate) fn end_copy(&mut self, now_ms: u64) {
+    pub fn end_copy(&mut self, now_ms: u64) {
         if self.map.source.take().is_some() {
             self.state.catalog += 1;
             self.map.pins.clear();

@@ -19,6 +19,7 @@
 //! [`ReceivedSnapshot`].
 
 mod file;
+mod format;
 mod progress;
 mod receiver;
 mod source;
@@ -26,6 +27,7 @@ mod source;
 use bytes::Bytes;
 
 pub use file::{ReceivedSnapshot, SnapshotRecords, clean};
+pub use format::{RecordFilter, RecordFormat};
 pub use progress::ScanProgress;
 pub use receiver::SnapshotReceiver;
 pub use source::SnapshotSource;

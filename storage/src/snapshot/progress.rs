@@ -1,6 +1,6 @@
 //! Estimates how far a pass over a Region's records has come.
 
-use crate::dataset::detached_bytes;
+use super::RecordFormat;
 use crate::ids::SLOT_COUNT;
 use crate::keys;
 
@@ -15,7 +15,7 @@ pub struct ScanProgress {
 
 impl ScanProgress {
     /// The pass has come to this record.
-    pub fn reach(&mut self, key: &[u8], value: &[u8]) {
+    pub fn reach(&mut self, format: RecordFormat, key: &[u8], value: &[u8]) {
         let Some(slot) = keys::slot_of_record(key) else {
             // System records begin the next Region.
             *self = Self::default();
@@ -26,7 +26,7 @@ impl ScanProgress {
         if slot == SLOT_COUNT - 1 {
             self.detached_bytes = self.detached_bytes.saturating_sub(value.len() as u64);
         }
-        self.detached_bytes += detached_bytes(key, value);
+        self.detached_bytes += (format.detached_bytes)(key, value);
     }
 
     /// From 0 to 99.
@@ -42,13 +42,17 @@ mod tests {
 
     #[test]
     fn progress_follows_the_slots_and_then_the_long_strings() {
+        let format = RecordFormat {
+            detached_bytes: |_, _| 0,
+            live_records: |_| Box::new(|_, _| Ok(true)),
+        };
         let pass = |detached_bytes| {
             let mut progress = ScanProgress {
                 detached_bytes,
                 ..ScanProgress::default()
             };
             [0, SLOT_COUNT / 2, SLOT_COUNT - 1, SLOT_COUNT - 1].map(|slot| {
-                progress.reach(&keys::data_records(slot, SLOT_COUNT).0, &[0; 1000]);
+                progress.reach(format, &keys::data_records(slot, SLOT_COUNT).0, &[0; 1000]);
                 progress.percent()
             })
         };

@@ -8,7 +8,7 @@ use prost::Message;
 use raft::eraftpb;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::{CHUNK_BYTES, FORMAT, MAGIC, ScanProgress, SnapshotChunk};
+use super::{CHUNK_BYTES, FORMAT, MAGIC, RecordFormat, ScanProgress, SnapshotChunk};
 use crate::engine::Reader;
 use crate::ids::{LogIndex, RegionId, Term};
 use crate::proto::store::{PeerState, RaftApplyState, RegionLocalState, SnapshotHeader};
@@ -28,6 +28,7 @@ pub struct SnapshotSource {
     header: Arc<SnapshotHeader>,
     apply_state: Arc<RaftApplyState>,
     ranges: [(Bytes, Bytes); 2],
+    format: RecordFormat,
     position: SourcePosition,
     /// Earlier positions, ascending.
     bookmarks: VecDeque<SourcePosition>,
@@ -57,7 +58,7 @@ enum SourceStage {
 
 impl SnapshotSource {
     /// The Region's state in `view`, which is a view of the kv engine. Fails unless the Region's state is Normal.
-    pub fn new(view: Arc<dyn Reader>, region: RegionId) -> Result<Self> {
+    pub fn new(view: Arc<dyn Reader>, region: RegionId, format: RecordFormat) -> Result<Self> {
         let state = view.get(&keys::region_state(region))?.ok_or_else(|| {
             Error::corrupt(
                 "RegionLocalState",
@@ -94,6 +95,7 @@ impl SnapshotSource {
             header: Arc::new(header),
             apply_state: Arc::new(apply_state),
             ranges,
+            format,
             position: SourcePosition::start(),
             bookmarks: VecDeque::new(),
         })
@@ -235,7 +237,7 @@ impl SnapshotSource {
             position.put(&key);
             position.put(&value);
             position.records += 1;
-            position.progress.reach(&key, &value);
+            position.progress.reach(self.format, &key, &value);
             if position.buffer.len() >= CHUNK_BYTES {
                 // The successor of a key in byte order is the key followed by a zero.
                 let mut next = BytesMut::with_capacity(key.len() + 1);

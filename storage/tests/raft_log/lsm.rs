@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use keyspace::dataset::RECORD_FORMAT;
 use raft::{Config, RawNode};
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::{Durability, Engines};
@@ -26,6 +27,7 @@ fn start(engines: &Engines, dir: &Path) -> RawNode<PeerStorage> {
         log_cache_bytes: 500,
         snapshot_dir: dir.join("snapshots"),
         boot: storage::peer_storage::marks::Boot::UNKNOWN,
+        record_format: RECORD_FORMAT,
     };
     let storage = PeerStorage::open(engines.clone(), FIRST_REGION, options).unwrap();
     let config = Config {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use keyspace::dataset::RECORD_FORMAT;
 use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType, Message};
 use raft::{Config, RawNode, Ready};
@@ -100,6 +101,7 @@ impl Disk {
             log_cache_bytes: self.log_cache_bytes,
             snapshot_dir: self.dir.path().to_owned(),
             boot: Boot::new(self.boots),
+            record_format: RECORD_FORMAT,
         };
         PeerStorage::open(self.engines(), FIRST_REGION, options)
     }

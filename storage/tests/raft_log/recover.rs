@@ -1,5 +1,6 @@
 //! One node goes on alone with what it has.
 
+use keyspace::dataset::RECORD_FORMAT;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use storage::ids::FIRST_REGION;
 use storage::peer_storage::marks::Boot;
@@ -16,6 +17,7 @@ fn options(disk: &Disk) -> PeerStorageOptions {
         log_cache_bytes: 1024,
         snapshot_dir: disk.dir.path().to_owned(),
         boot: Boot::UNKNOWN,
+        record_format: RECORD_FORMAT,
     }
 }
 

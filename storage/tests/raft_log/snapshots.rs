@@ -1,7 +1,7 @@
 //! A follower that fell behind, and crashes while it installs a snapshot.
 
+use keyspace::dataset::{Dataset, DatasetOptions, Expiry};
 use raft::eraftpb::Message;
-use storage::dataset::{Dataset, DatasetOptions, Expiry};
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Engine, Reader};
 use storage::ids::{FIRST_REGION, LogIndex, Term};

@@ -1,5 +1,6 @@
 //! The stream of chunks and the file made of it.
 
+use keyspace::dataset::RECORD_FORMAT;
 use storage::Error;
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::{Engine, Engines};
@@ -30,7 +31,7 @@ fn small_source(disk: &Disk) -> SnapshotSource {
         .map(|(key, value)| (key.into(), value.into()))
         .into();
     write_checkpoint(disk.kv.as_ref(), &model, 5, 2, vec![1]);
-    SnapshotSource::new(disk.kv.view(), FIRST_REGION).unwrap()
+    SnapshotSource::new(disk.kv.view(), FIRST_REGION, RECORD_FORMAT).unwrap()
 }
 
 fn received(disk: &Disk, chunks: &[SnapshotChunk]) -> storage::Result<ReceivedSnapshot> {
@@ -47,7 +48,7 @@ fn a_snapshot_travels_between_engines_of_different_kinds() {
     let from = Disk::bootstrapped(1, 1);
     let model = model();
     write_checkpoint(from.kv.as_ref(), &model, 5, 2, vec![1]);
-    let mut source = SnapshotSource::new(from.kv.view(), FIRST_REGION).unwrap();
+    let mut source = SnapshotSource::new(from.kv.view(), FIRST_REGION, RECORD_FORMAT).unwrap();
     // The view does not see what comes later.
     write_checkpoint(
         from.kv.as_ref(),
@@ -100,6 +101,7 @@ fn a_snapshot_travels_between_engines_of_different_kinds() {
         log_cache_bytes: 1024,
         snapshot_dir: to.dir.path().to_owned(),
         boot: storage::peer_storage::marks::Boot::UNKNOWN,
+        record_format: RECORD_FORMAT,
     };
     let store = PeerStorage::open(engines.clone(), FIRST_REGION, options).unwrap();
     assert_eq!(store.last_index(), LogIndex(5));
@@ -214,5 +216,5 @@ fn a_region_that_is_being_replaced_is_not_sent() {
     let source = small_source(&disk);
     let file = received(&disk, &chunks(&mut source.clone())).unwrap();
     mark_applying(&disk.engines(), &file);
-    assert!(SnapshotSource::new(disk.kv.view(), FIRST_REGION).is_err());
+    assert!(SnapshotSource::new(disk.kv.view(), FIRST_REGION, RECORD_FORMAT).is_err());
 }

@@ -4,7 +4,7 @@
 use commands::json::Rules;
 use commands::json::path::Path;
 use libfuzzer_sys::fuzz_target;
-use storage::types::json::JsonValue;
+use keyspace::types::json::JsonValue;
 
 /// For inputs that bring none.
 const DOCUMENT: &[u8] = br#"{"a":[1,2.5,{"a":"x","b":null}],"b":{"a":{"b":true}},"":[[]]}"#;

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::BytesMut;
+use keyspace::dataset::View;
 use machine::{Machine, framing};
-use storage::dataset::View;
 use storage::ids::DbIndex;
 
 use super::client::{Outcome, push_script};

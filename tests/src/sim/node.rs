@@ -6,6 +6,10 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use keyspace::dataset::{
+    Checkpoint, CheckpointDone, Dataset, DatasetOptions, FlushedRecords, RECORD_FORMAT,
+};
+use keyspace::types::Limits;
 use machine::{Machine, PendingRequests, SaveGuard};
 use node::region::replica::Turns;
 use parking_lot::{Mutex, RwLock};
@@ -18,7 +22,6 @@ use raftstore::{
 };
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
-use storage::dataset::{Checkpoint, CheckpointDone, Dataset, DatasetOptions, FlushedRecords};
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engines, Reader as _};
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, PeerId, RegionId, StoreId};
@@ -28,7 +31,6 @@ use storage::peer_storage::{PeerStorage, PeerStorageOptions, is_stub};
 use storage::proto::command::{RaftCmdRequest, RaftMessage};
 use storage::proto::store::StoreIdent;
 use storage::snapshot::SnapshotSource;
-use storage::types::Limits;
 
 use super::accidents::DiskImage;
 use super::client::Outcome;
@@ -376,6 +378,7 @@ impl Node {
             // With `memory-only`, entries should lose their data soon.
             log_cache_bytes: if self.memory_only { 2 << 10 } else { 64 << 10 },
             snapshot_dir: snapshots.join(self.store.to_string()),
+            record_format: RECORD_FORMAT,
             boot: match sabotage {
                 Sabotage::IgnorePowerCuts => Boot::new(FIRST_BOOT),
                 _ => Boot::new(FIRST_BOOT + self.boots),

@@ -1,6 +1,6 @@
 //! WATCH and EXEC as a client's node runs them (`node::route::watch`), without real connections.
 
-use storage::dataset::Watch;
+use keyspace::dataset::Watch;
 use storage::ids::{DbIndex, LogIndex, StoreId};
 use storage::level::TRANSACTIONS;
 use storage::proto::command::{Transaction, WatchedKey};

@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
 use bytes::Bytes;
+use keyspace::dataset::Watch;
 use raftstore::clock::Now;
 use raftstore::{Error, StepResult};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use storage::dataset::Watch;
 use storage::engine::Durability;
 use storage::ids::{DbIndex, LogIndex, StoreId, Term};
 use storage::level::{self, Level};

@@ -243,7 +243,7 @@ fn unix_now_ms() -> i64 {
 fn durations_in_an_append_only_file_count_from_the_import() {
     const DAY_MS: i64 = 86_400_000;
     let mut log = BytesMut::new();
-    let payload = storage::rdb::dump_string(b"v");
+    let payload = keyspace::rdb::dump_string(b"v");
     encode_command(
         &[b"RESTORE", &b"restore"[..], b"86400000", &payload],
         &mut log,

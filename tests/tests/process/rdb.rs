@@ -437,7 +437,7 @@ fn assert_is_for_valkey(file: &[u8]) {
         "{}",
         file.escape_ascii()
     );
-    assert_eq!(checksum, storage::rdb::checksum(content).to_le_bytes());
+    assert_eq!(checksum, keyspace::rdb::checksum(content).to_le_bytes());
 }
 
 #[test]
@@ -462,12 +462,12 @@ fn the_stream_has_no_payload_that_only_redis_or_only_valkey_reads() {
         let payload = [value, &80_u16.to_le_bytes()].concat();
         [
             &payload[..],
-            &storage::rdb::checksum(&payload).to_le_bytes(),
+            &keyspace::rdb::checksum(&payload).to_le_bytes(),
         ]
         .concat()
     };
     let code: &[u8] = b"#!lua name=l\nserver.register_function('f', function() end)";
-    let library = storage::rdb::dump_functions([code].into_iter());
+    let library = keyspace::rdb::dump_functions([code].into_iter());
     let (mut sent, mut expected) = (BytesMut::new(), BytesMut::new());
     let hash = of_valkey(&[b"\x16", VALKEY_FIELDS].concat());
     encode_command(

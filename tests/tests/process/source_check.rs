@@ -84,7 +84,7 @@ fn usual_replies() -> Vec<(&'static str, Vec<u8>)> {
         ("INFO", bulk(INFO)),
         (
             "FUNCTION DUMP",
-            bulk(storage::rdb::dump_functions([].into_iter())),
+            bulk(keyspace::rdb::dump_functions([].into_iter())),
         ),
         ("REPLCONF", line("+OK")),
         (
@@ -263,7 +263,7 @@ fn unsupported_data_is_an_obstacle() {
         "#!lua name=good\nserver.register_function('f', function() end)",
         "#!js name=foreign\ns3cret",
     ];
-    let libraries = storage::rdb::dump_functions(libraries.map(str::as_bytes).into_iter());
+    let libraries = keyspace::rdb::dump_functions(libraries.map(str::as_bytes).into_iter());
     let source = Imitation::start(vec![
         ("INFO", bulk(format!("{info}{INFO}"))),
         ("CLUSTER INFO", bulk("cluster_size:3\r\n")),
@@ -413,7 +413,7 @@ fn a_newer_format_is_a_warning_and_a_foreign_one_an_obstacle() {
         let version = version.to_le_bytes();
         let payload = [
             &version[..],
-            &storage::rdb::checksum(&version).to_le_bytes(),
+            &keyspace::rdb::checksum(&version).to_le_bytes(),
         ]
         .concat();
         let source = Imitation::start(vec![("FUNCTION DUMP", bulk(payload))]);

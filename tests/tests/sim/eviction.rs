@@ -1,7 +1,7 @@
 //! Sharded caches, which evict keys through moves and faults.
 
-use storage::dataset::EvictionPolicy::{AllKeysRandom, VolatileLru, VolatileTtl};
-use storage::dataset::Resource;
+use keyspace::dataset::EvictionPolicy::{AllKeysRandom, VolatileLru, VolatileTtl};
+use keyspace::dataset::Resource;
 use tests::sim::sharded::{Summary, swarm};
 
 use super::sabotage::assert_noticed_in;

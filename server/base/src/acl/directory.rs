@@ -9,8 +9,8 @@ use std::sync::{Arc, OnceLock};
 
 use commands::docs;
 use commands::spec::Flags;
+use keyspace::dataset::StoredUsers;
 use parking_lot::Mutex;
-use storage::dataset::StoredUsers;
 use storage::ids::DbIndex;
 use storage::level::{EXACT_PERMISSIONS, Level, NEWEST, SAFEGUARDS};
 use tokio::sync::watch;

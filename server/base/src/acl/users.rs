@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use commands::error::{CommandError, CommandResult};
-use storage::dataset::StoredUsers;
-use storage::shared_map::SharedMap;
+use keyspace::dataset::StoredUsers;
+use keyspace::shared_map::SharedMap;
 
 use super::error::RuleError;
 use super::orders::CompletedOrders;

@@ -1,6 +1,6 @@
-//! The directives of [`storage::types::Limits`]: when a collection leaves its compact encoding, and when a script is ended.
+//! The directives of [`keyspace::types::Limits`]: when a collection leaves its compact encoding, and when a script is ended.
 
-use storage::types::stream::IdmpWindow;
+use keyspace::types::stream::IdmpWindow;
 
 use super::directives::Directive;
 use super::fields::{LONG_MAX, int_of, memory_of};
@@ -136,7 +136,7 @@ mod tests {
     fn default_limits_match_the_storage_defaults() {
         assert_eq!(
             Settings::default().limits,
-            storage::types::Limits::default()
+            keyspace::types::Limits::default()
         );
     }
 }

@@ -1,6 +1,6 @@
 //! `notify-keyspace-events`: which events of keys are published, and where.
 
-use storage::dataset::MISSED;
+use keyspace::dataset::MISSED;
 
 use super::settings::Settings;
 

@@ -1,7 +1,7 @@
 //! The directives that limit memory and the data on disk, and what happens beyond the limits.
 
-use storage::dataset::{EvictionPolicy, NodeLimits};
-use storage::types::Limits;
+use keyspace::dataset::{EvictionPolicy, NodeLimits};
+use keyspace::types::Limits;
 
 use super::clients_limit::ClientsLimit;
 use super::directives::Directive;

@@ -1,6 +1,6 @@
-//! The directives of [`storage::types::series`]. Their refusals have the texts of Redis's module.
+//! The directives of [`keyspace::types::series`]. Their refusals have the texts of Redis's module.
 
-use storage::types::series::{CHUNK_BYTES, DUPLICATE_POLICIES, DefaultRule};
+use keyspace::types::series::{CHUNK_BYTES, DUPLICATE_POLICIES, DefaultRule};
 
 use super::directives::Directive;
 use super::fields::{LONG_MAX, int_of};

@@ -6,11 +6,11 @@ use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 
-use storage::dataset::EvictionPolicy;
+use keyspace::dataset::EvictionPolicy;
+use keyspace::types::Limits;
 use storage::ids::StoreId;
 use storage::proto::command::SeriesDefaults;
 use storage::proto::store::StoreAddress;
-use storage::types::Limits;
 
 use super::accepted::AcceptedValues;
 use super::announce::EndpointType;

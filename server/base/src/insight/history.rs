@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
+use keyspace::dataset::Lookups;
 use parking_lot::Mutex;
-use storage::dataset::Lookups;
 use storage::proto::insight::Second;
 
 use super::counts::Latencies;

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::dataset::slot_of;
 use storage::ids::SLOT_COUNT;
 use storage::proto::insight::{HotSpots, Load};
+use storage::shard::slot_of;
 
 use super::top::{Measurements, Top};
 

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::dataset::slot_of;
 use storage::proto::insight::Load;
 use storage::random;
+use storage::shard::slot_of;
 
 use super::hot::CommandUsage;
 use super::process::{CpuTimes, cpu_times};

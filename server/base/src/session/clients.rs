@@ -184,7 +184,7 @@ pub struct ReplicaOptions {
     /// It wants no keys in the RDB file.
     pub functions_only: bool,
     /// The format that it reads.
-    pub dialect: storage::rdb::Dialect,
+    pub dialect: keyspace::rdb::Dialect,
     /// The arguments of PSYNC: a stream's id, and the number of the first byte that it lacks.
     pub resumes: Option<(Vec<u8>, i64)>,
 }

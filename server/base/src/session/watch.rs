@@ -1,6 +1,6 @@
 //! The keys that a connection watches. `route::watch` begins a watch, and checks it at EXEC.
 
-use storage::dataset;
+use keyspace::dataset;
 use storage::ids::{LogIndex, RegionId, StoreId};
 use storage::proto::command::WatchedKey;
 use tokio::sync::oneshot;

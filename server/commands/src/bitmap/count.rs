@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
+use keyspace::dataset::Object;
+use keyspace::types::StringRef;
 use resp::Writer;
-use storage::dataset::Object;
 use storage::level::{CHECKED_BIT_RANGES, REDIS_8};
-use storage::types::StringRef;
 
 use super::super::args::Args;
 use super::super::context::ReadContext;

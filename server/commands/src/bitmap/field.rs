@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
+use keyspace::types::{Edit, StringRef, StringValue};
 use resp::Writer;
-use storage::types::{Edit, StringRef, StringValue};
 
 use super::super::args::{Args, is_one_of};
 use super::super::context::{ReadContext, WriteContext};

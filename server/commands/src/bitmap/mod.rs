@@ -8,8 +8,8 @@ mod op;
 mod overflow;
 mod single;
 
-use storage::dataset::Object;
-use storage::types::StringRef;
+use keyspace::dataset::Object;
+use keyspace::types::StringRef;
 
 use super::args::Args;
 use super::cost::{self, Cost};

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use storage::dataset::{ElementNames, Selection};
-use storage::types::Limits;
+use keyspace::dataset::{ElementNames, Selection};
+use keyspace::types::Limits;
 
 use super::super::args::Args;
 use super::super::needs::{KeyNeeds, at_key, nothing};

@@ -1,9 +1,9 @@
 //! BITOP.
 
+use keyspace::dataset::Expiry;
+use keyspace::types::StringRef;
 use resp::Writer;
-use storage::dataset::Expiry;
 use storage::level::{Level, REDIS_8};
-use storage::types::StringRef;
 
 use super::super::args::{Args, is_one_of};
 use super::super::context::WriteContext;

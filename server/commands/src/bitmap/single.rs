@@ -1,9 +1,9 @@
 //! One bit: SETBIT GETBIT.
 
+use keyspace::dataset::Object;
+use keyspace::types::Encoding;
 use resp::Writer;
-use storage::dataset::Object;
 use storage::level::QUIET_SETBIT;
-use storage::types::Encoding;
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};

@@ -1,9 +1,9 @@
 //! New filters and items: BF.RESERVE BF.ADD BF.MADD BF.INSERT.
 
+use keyspace::dataset::Txn;
+use keyspace::types::Edit;
+use keyspace::types::bloom::{Bloom, BloomError, BloomPlan, Header, WholeBloom};
 use resp::Writer;
-use storage::dataset::Txn;
-use storage::types::Edit;
-use storage::types::bloom::{Bloom, BloomError, BloomPlan, Header, WholeBloom};
 
 use super::cost::{self, Adding};
 use super::options::{self, Insertion};

@@ -5,11 +5,11 @@
 
 use std::ops::Range;
 
+use keyspace::dataset::{ElementNames, Selection};
+use keyspace::types::Limits;
+use keyspace::types::bloom::{CHUNK_BYTES, Header, WholeBloom};
 use resp::Writer;
-use storage::dataset::{ElementNames, Selection};
 use storage::level::CHECKED_BLOOM_ITEMS;
-use storage::types::Limits;
-use storage::types::bloom::{CHUNK_BYTES, Header, WholeBloom};
 
 use super::{NOT_FOUND, existing, filter};
 use crate::args::Args;

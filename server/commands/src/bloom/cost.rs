@@ -1,7 +1,7 @@
 //! The fuel ([`crate::cost`]) and memory ([`crate::budget`]) that items take. Both depend on the numbers of sub-filters and hashes.
 
-use storage::dataset::{KeyNeed, Object, Txn, View};
-use storage::types::bloom::Header;
+use keyspace::dataset::{KeyNeed, Object, Txn, View};
+use keyspace::types::bloom::Header;
 
 use crate::budget::{self, Budget};
 use crate::cost::Cost;

@@ -9,8 +9,8 @@ mod docs;
 mod options;
 mod read;
 
-use storage::dataset::Object;
-use storage::types::bloom::{BloomError, BloomRef};
+use keyspace::dataset::Object;
+use keyspace::types::bloom::{BloomError, BloomRef};
 
 use super::args::QUICK_COUNT;
 use super::cost::Cost;

@@ -1,8 +1,8 @@
 //! The arguments of BF.RESERVE and BF.INSERT, whose error texts differ.
 
-use storage::dataset::Selection;
-use storage::types::Limits;
-use storage::types::bloom::{BloomPlan, Seed, TIGHTENING, ValkeyOptions};
+use keyspace::dataset::Selection;
+use keyspace::types::Limits;
+use keyspace::types::bloom::{BloomPlan, Seed, TIGHTENING, ValkeyOptions};
 
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult};

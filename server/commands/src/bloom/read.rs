@@ -1,8 +1,8 @@
 //! Reads: BF.EXISTS BF.MEXISTS BF.CARD BF.INFO BF.DEBUG.
 
+use keyspace::dataset::{KeyNeed, Object};
+use keyspace::types::bloom::Header;
 use resp::{Protocol, Writer};
-use storage::dataset::{KeyNeed, Object};
-use storage::types::bloom::Header;
 
 use super::{cost, existing, filter};
 use crate::args::Args;

@@ -5,7 +5,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use storage::dataset::{KeyNeed, RankSelection, Search, Selection};
+use keyspace::dataset::{KeyNeed, RankSelection, Search, Selection};
 
 /// A search that matches every member that the inner search checks.
 #[derive(Debug)]

@@ -18,8 +18,8 @@ mod candidates;
 mod size;
 mod visits;
 
-use storage::dataset::View;
-use storage::types::Limits;
+use keyspace::dataset::View;
+use keyspace::types::Limits;
 
 use super::args::Args;
 use super::error::{CommandError, CommandResult};

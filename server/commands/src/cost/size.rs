@@ -1,7 +1,7 @@
 //! The size of a value, measured the same way in memory and on disk, and the cost of an element of each type.
 
-use storage::dataset::{Object, View};
-use storage::types::Kind;
+use keyspace::dataset::{Object, View};
+use keyspace::types::Kind;
 
 /// Bytes of a string that count as one element, as in [`Object::large_len`].
 const STRING_ELEMENT_BYTES: u64 = 128;

@@ -1,8 +1,8 @@
 //! The costs of commands that visit many elements. If a command may stop early, most of these functions count the worst case.
 
-use storage::dataset::{GroupNeed, ListSearch, Object, Selection, StreamNeed, View};
+use keyspace::dataset::{GroupNeed, ListSearch, Object, Selection, StreamNeed, View};
+use keyspace::types::{End, Kind};
 use storage::level::{BACKLOGS, REDIS_8};
-use storage::types::{End, Kind};
 
 use super::size::{fuel_to_copy, fuel_to_store, len_at, string_bytes};
 use super::{BYTES_READ, BYTES_WRITTEN};

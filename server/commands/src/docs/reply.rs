@@ -1,7 +1,7 @@
 //! The replies of COMMAND INFO and COMMAND DOCS, for commands of any kind of handler.
 
+use keyspace::types::Kind;
 use resp::{MapFields, Writer};
-use storage::types::Kind;
 
 use super::{Argument, Doc, of};
 use crate::key_specs::{KeySpec, Place};

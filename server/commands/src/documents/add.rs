@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use keyspace::dataset::{KeyNeed, SearchIndex, Txn, View};
+use keyspace::types::{Kind, Limits};
 use resp::Writer;
 use search::Schema;
 use smallvec::smallvec;
-use storage::dataset::{KeyNeed, SearchIndex, Txn, View};
-use storage::types::{Kind, Limits};
 
 use super::{condition, covers, find, schema_of};
 use crate::args::Args;

@@ -1,8 +1,8 @@
 //! IF of FT.ADD. It decides about a write, so all replicas must evaluate it alike, on any platform.
 
 use bytes::Bytes;
+use keyspace::dataset::{Object, View};
 use search::{Condition, FieldKind, Schema, Value};
-use storage::dataset::{Object, View};
 
 use crate::error::{CommandError, CommandResult};
 use crate::number::parse_f64;

@@ -9,12 +9,12 @@ mod docs;
 
 use std::sync::Arc;
 
+use keyspace::dataset::{Dataset, Object, SearchIndex, Txn};
+use keyspace::types::Item;
 use resp::Writer;
 use search::{KeyType, Schema};
-use storage::dataset::{Dataset, Object, SearchIndex, Txn};
 use storage::ids::DbIndex;
 use storage::level::SEARCH_PAGES;
-use storage::types::Item;
 
 use crate::args::Args;
 use crate::budget::Budget;

@@ -6,10 +6,10 @@
 pub mod rules;
 
 use bytes::{Bytes, BytesMut};
+use keyspace::dataset::{Removal, Txn};
+use keyspace::skew::ClockSkew;
 use resp::{Frame, FrameDecoder, encode_command};
-use storage::dataset::{Removal, Txn};
 use storage::ids::DbIndex;
-use storage::skew::ClockSkew;
 
 use super::spec::{DataCommand, Spec};
 

@@ -3,11 +3,12 @@
 //! All effects but HPEXPIREAT are commands of Redis 7.0, and all payloads have its format. So one stream serves Redis and Valkey, although
 //! neither reads the other's newer payloads.
 
+use keyspace::dataset::{Object, Txn};
+use keyspace::rdb;
+use keyspace::types::HashRef;
 use resp::Frame;
-use storage::dataset::{Object, Txn};
+use storage::Result;
 use storage::ids::DbIndex;
-use storage::types::HashRef;
-use storage::{Result, rdb};
 
 use super::{Effects, Write};
 use crate::number::parse_i64;

@@ -19,7 +19,7 @@ mod polygon;
 mod search;
 mod shape;
 
-use storage::types::SortedSetRef;
+use keyspace::types::SortedSetRef;
 
 use super::args::{Args, is_one_of};
 use super::cost::Cost;

@@ -5,9 +5,9 @@ use std::any::Any;
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use keyspace::dataset::{ElementNames, KeyNeed, RankSelection, Search, Searched, Selection};
+use keyspace::types::Limits;
 use smallvec::smallvec;
-use storage::dataset::{ElementNames, KeyNeed, RankSelection, Search, Searched, Selection};
-use storage::types::Limits;
 
 use super::super::args::Args;
 use super::super::needs::{KeyNeeds, members_after_flags};

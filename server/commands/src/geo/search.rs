@@ -2,10 +2,10 @@
 
 use std::ops::{Bound, Range};
 
+use keyspace::dataset::{Object, View};
+use keyspace::types::SortedSetRef;
 use resp::Writer;
-use storage::dataset::{Object, View};
 use storage::level::{Level, REDIS_8};
-use storage::types::SortedSetRef;
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};

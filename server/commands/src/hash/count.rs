@@ -1,7 +1,7 @@
 //! Fields as numbers: HINCRBY HINCRBYFLOAT.
 
+use keyspace::types::{Edit, Hash, Item};
 use resp::Writer;
-use storage::types::{Edit, Hash, Item};
 
 use super::super::args::Args;
 use super::super::context::WriteContext;

@@ -1,10 +1,10 @@
 //! When fields expire: HEXPIRE HPEXPIRE HEXPIREAT HPEXPIREAT HPERSIST, HTTL HPTTL HEXPIRETIME HPEXPIRETIME.
 //!
 //! An expired field is invisible to every command at once, because each command runs at a logical time. The leader proposes an entry that
-//! removes the field. `storage::dataset` finds expired fields the way it finds expired keys.
+//! removes the field. `keyspace::dataset` finds expired fields the way it finds expired keys.
 
+use keyspace::types::{Edit, Hash};
 use resp::Writer;
-use storage::types::{Edit, Hash};
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};

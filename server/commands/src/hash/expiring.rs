@@ -1,7 +1,7 @@
 //! Commands on both the values and the expiry times of fields: HGETEX HGETDEL HSETEX.
 
+use keyspace::types::{Edit, Hash, HashRef};
 use resp::Writer;
-use storage::types::{Edit, Hash, HashRef};
 
 use super::super::args::Args;
 use super::super::context::WriteContext;

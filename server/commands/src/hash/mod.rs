@@ -8,8 +8,8 @@ mod options;
 mod read;
 mod write;
 
-use storage::dataset::Object;
-use storage::types::{HashRef, Item};
+use keyspace::dataset::Object;
+use keyspace::types::{HashRef, Item};
 
 pub(crate) use self::write::set_fields;
 use super::context::{ReadContext, WriteContext};

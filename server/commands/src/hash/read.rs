@@ -1,8 +1,8 @@
 //! Reading hashes: HGET HMGET HGETALL HKEYS HVALS HEXISTS HLEN HSTRLEN HSCAN HRANDFIELD.
 
+use keyspace::dataset::Object;
+use keyspace::types::{HashRef, Item};
 use resp::Writer;
-use storage::dataset::Object;
-use storage::types::{HashRef, Item};
 
 use super::super::args::Args;
 use super::super::context::ReadContext;

@@ -1,6 +1,6 @@
 //! Hashes an element to a register and a rank.
 
-use storage::types::murmur64a;
+use keyspace::types::murmur64a;
 
 use super::{REGISTER_BITS, REGISTERS};
 

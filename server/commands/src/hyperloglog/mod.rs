@@ -17,10 +17,10 @@ mod sparse;
 
 use std::borrow::Cow;
 
+use keyspace::dataset::Object;
+use keyspace::types::Limits;
 use resp::Writer;
-use storage::dataset::Object;
 use storage::level::{Level, SPARSE_LIMIT};
-use storage::types::Limits;
 
 use super::args::Args;
 use super::budget::{self, Budget};

@@ -1,6 +1,6 @@
 //! PFSELFTEST: checks that both encodings hold the right registers, and that estimates are as good as promised.
 
-use storage::types::Limits;
+use keyspace::types::Limits;
 
 use super::{REGISTERS, empty, estimate, hash, merge_into, raise};
 use crate::error::{CommandError, CommandResult};

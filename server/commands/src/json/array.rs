@@ -1,7 +1,7 @@
 //! Changing arrays: JSON.ARRAPPEND JSON.ARRINSERT JSON.ARRPOP JSON.ARRTRIM.
 
+use keyspace::types::json::{self, Json, JsonValue, Shape};
 use resp::Writer;
-use storage::types::json::{self, Json, JsonValue, Shape};
 
 use super::change::{Change, Changes, EachMatch, Match, Results, write_len};
 use super::path::clamp;

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
+use keyspace::types::json::{Json, JsonValue, PAGE_MAX_BYTES, Shape};
 use resp::Writer;
 use smallvec::SmallVec;
-use storage::types::json::{Json, JsonValue, PAGE_MAX_BYTES, Shape};
 
 use super::editor::Editor;
 use super::meter::BYTES_COPIED;

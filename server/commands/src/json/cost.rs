@@ -1,8 +1,8 @@
 //! The fuel that JSON commands cost a script: for following their paths, and for each match. See [`crate::cost`].
 
+use keyspace::dataset::View;
+use keyspace::types::json::Json;
 use resp::Protocol;
-use storage::dataset::View;
-use storage::types::json::Json;
 
 use super::path::Path;
 use super::read::Options;

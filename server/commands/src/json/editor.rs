@@ -6,10 +6,10 @@
 
 use std::ops::Range;
 
-use storage::dataset::Txn;
-use storage::skew::ClockSkew;
-use storage::types::Edit;
-use storage::types::json::{self, Document, Json, JsonValue, Shape};
+use keyspace::dataset::Txn;
+use keyspace::skew::ClockSkew;
+use keyspace::types::Edit;
+use keyspace::types::json::{self, Document, Json, JsonValue, Shape};
 
 use super::path::{self, Way};
 use crate::effects::Effects;

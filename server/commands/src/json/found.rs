@@ -1,9 +1,9 @@
 //! The matches of a read. A few matches are kept in memory. If there are many, the path is followed again instead.
 
+use keyspace::dataset::Object;
+use keyspace::types::json::Json;
 use resp::Writer;
 use smallvec::SmallVec;
-use storage::dataset::Object;
-use storage::types::json::Json;
 
 use super::path::Path;
 use super::{Rules, document};

@@ -3,8 +3,8 @@
 //! A path with `$` returns an array with a fact for each match, or null where the type is wrong. A legacy path returns the fact of its
 //! first match. In each command, Redis has its own replies for a missing key, a missing value and a wrong type: see [`MissingReplies`].
 
+use keyspace::types::json::{Json, JsonValue, Number, Shape};
 use resp::{Protocol, Writer};
-use storage::types::json::{Json, JsonValue, Number, Shape};
 
 use super::found::Found;
 use super::path::{self, clamp};

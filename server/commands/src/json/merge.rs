@@ -1,7 +1,7 @@
 //! JSON.MERGE.
 
+use keyspace::types::json::{Json, JsonValue, Shape};
 use resp::Writer;
-use storage::types::json::{Json, JsonValue, Shape};
 
 use super::editor::Editor;
 use super::meter::Meter;

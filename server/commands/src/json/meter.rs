@@ -5,8 +5,8 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
-use storage::dataset::Txn;
-use storage::types::json::Json;
+use keyspace::dataset::Txn;
+use keyspace::types::json::Json;
 
 use super::path::{STEPS_PER_BYTE, too_much_work};
 use crate::budget::{self, Budget};

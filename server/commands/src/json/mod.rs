@@ -21,8 +21,8 @@ mod set;
 
 use std::collections::BTreeSet;
 
-use storage::dataset::Object;
-use storage::types::json::{Json, JsonError, MAX_BYTES, MAX_DEPTH, Number, Shape};
+use keyspace::dataset::Object;
+use keyspace::types::json::{Json, JsonError, MAX_BYTES, MAX_DEPTH, Number, Shape};
 
 use self::editor::{Editor, Log};
 use self::path::Ways;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use keyspace::types::json::{self, Json, Number, Printer, Shape, Style};
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
-use storage::types::json::{self, Json, Number, Printer, Shape, Style};
 
 use super::found::{BYTES_OF_MATCH, Found};
 use super::path::{self, Path};

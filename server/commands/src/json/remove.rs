@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use keyspace::types::json::{Json, JsonValue, Number, Shape};
 use resp::Writer;
 use storage::proto::store::JsonModule;
-use storage::types::json::{Json, JsonValue, Number, Shape};
 
 use super::editor::Editor;
 use super::path::{self, Path};

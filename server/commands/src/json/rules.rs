@@ -4,10 +4,10 @@
 //! module's rule, the handlers follow it. If it is a bug, or depends on more than the version, the write is [`uncertain`]. Such a write
 //! fails before it changes anything, which stops the link.
 
-use storage::dataset::View;
+use keyspace::dataset::View;
+use keyspace::types::json::{ALTERED, JsonValue, Precision};
 use storage::level::{BOUNDED_COMMANDS, EXACT_JSON};
 use storage::proto::store::JsonModule;
-use storage::types::json::{ALTERED, JsonValue, Precision};
 
 use super::meter::Meter;
 use super::{ROOT, refusal};

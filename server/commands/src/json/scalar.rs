@@ -1,7 +1,7 @@
 //! Changing numbers, strings and booleans: JSON.NUMINCRBY JSON.NUMMULTBY JSON.NUMPOWBY JSON.STRAPPEND JSON.TOGGLE.
 
+use keyspace::types::json::{self, Json, JsonValue, Number, Printer, Shape, Style};
 use resp::{Protocol, Writer};
-use storage::types::json::{self, Json, JsonValue, Number, Printer, Shape, Style};
 
 use super::change::{Change, Changes, EachMatch, Match, write_len};
 use super::read::write_number;

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use keyspace::types::json::{Json, JsonValue, Precision, Shape};
 use resp::Writer;
-use storage::types::json::{Json, JsonValue, Precision, Shape};
 
 use super::editor::Editor;
 use super::path::{self, NamedWay, Path, Ways};

@@ -1,10 +1,10 @@
 //! The subcommands of DEBUG that read data. DEBUG itself is an admin command, which calls them.
 
+use keyspace::dataset::Object;
+use keyspace::rdb;
+use keyspace::types::ValueDigest;
 use resp::Writer;
 use sha2::{Digest, Sha256};
-use storage::dataset::Object;
-use storage::rdb;
-use storage::types::ValueDigest;
 
 use crate::args::Args;
 use crate::context::ReadContext;

@@ -1,11 +1,11 @@
 //! Serialized values: DUMP RESTORE.
 
+use keyspace::dataset::{Object, SpeculativeEffect, Txn, View};
+use keyspace::rdb;
+use keyspace::types::Kind;
+use keyspace::types::relations::Relations;
 use resp::Writer;
-use storage::dataset::{Object, SpeculativeEffect, Txn, View};
 use storage::level::{BUDGETED_DUMPS, LONGEST_TTLS};
-use storage::rdb;
-use storage::types::Kind;
-use storage::types::relations::Relations;
 
 use crate::args::Args;
 use crate::budget::{self, Budget};

@@ -1,9 +1,9 @@
 //! How values are stored and used: OBJECT and MEMORY.
 
+use keyspace::dataset::Object;
+use keyspace::types::{Encoding, parse_int};
 use resp::Writer;
-use storage::dataset::Object;
 use storage::level::REDIS_8;
-use storage::types::{Encoding, parse_int};
 
 use crate::args::Args;
 use crate::context::ReadContext;

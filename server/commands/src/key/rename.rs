@@ -1,9 +1,9 @@
 //! Moving and copying values: RENAME RENAMENX COPY MOVE.
 
+use keyspace::dataset::Txn;
+use keyspace::types::Kind;
 use resp::Writer;
-use storage::dataset::Txn;
 use storage::ids::DbIndex;
-use storage::types::Kind;
 
 use super::db_index;
 use crate::args::Args;

@@ -1,7 +1,7 @@
 //! Blocking list commands: BLPOP BRPOP BLMPOP BLMOVE BRPOPLPUSH. [`super::super::waiting`] explains where they wait.
 
+use keyspace::types::{End, Kind};
 use resp::{Frame, Writer};
-use storage::types::{End, Kind};
 
 use super::super::args::Args;
 use super::super::context::WriteContext;

@@ -1,7 +1,7 @@
 //! Both ends of a list: LPUSH RPUSH LPUSHX RPUSHX LPOP RPOP LMPOP.
 
+use keyspace::types::{Edit, End, List};
 use resp::Writer;
-use storage::types::{Edit, End, List};
 
 use super::super::args::Args;
 use super::super::context::WriteContext;

@@ -1,8 +1,8 @@
 //! Elements by value: LPOS LINSERT LREM.
 
+use keyspace::dataset::{ListSearch, Selection};
+use keyspace::types::{End, Limits, ListRef};
 use resp::Writer;
-use storage::dataset::{ListSearch, Selection};
-use storage::types::{End, Limits, ListRef};
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};

@@ -8,9 +8,9 @@ mod moves;
 mod needs;
 mod position;
 
-use storage::dataset::{Object, index_range};
+use keyspace::dataset::{Object, index_range};
+use keyspace::types::{End, ListRef};
 use storage::level::WAITS;
-use storage::types::{End, ListRef};
 
 use super::args::{self, Args};
 use super::context::WriteContext;

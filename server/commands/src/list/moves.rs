@@ -1,7 +1,7 @@
 //! From one list to another: LMOVE RPOPLPUSH.
 
+use keyspace::types::End;
 use resp::Writer;
-use storage::types::End;
 
 use super::super::args::Args;
 use super::super::context::WriteContext;

@@ -1,8 +1,8 @@
 //! The elements that a list command needs: by position, or popped from the ends.
 
+use keyspace::dataset::{ElementNames, KeyNeed, Selection};
+use keyspace::types::{End, Limits};
 use smallvec::smallvec;
-use storage::dataset::{ElementNames, KeyNeed, Selection};
-use storage::types::{End, Limits};
 
 use super::super::needs::{KeyNeeds, at_each, at_key, nothing};
 use super::super::number::{parse_i64, parse_usize};

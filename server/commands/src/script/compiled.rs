@@ -3,9 +3,9 @@
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use keyspace::dataset::{Digest, Program};
 use lua::{Edition, Flags, Lua, Script};
 use sha1::{Digest as _, Sha1};
-use storage::dataset::{Digest, Program};
 
 use super::editions;
 use crate::error::{CommandError, CommandResult};

@@ -4,8 +4,8 @@
 
 use std::sync::OnceLock;
 
+use keyspace::dataset::Program;
 use lua::Edition;
-use storage::dataset::Program;
 use storage::level::{Level, REDIS_8, SCRIPT_WORK};
 
 use crate::error::CommandResult;

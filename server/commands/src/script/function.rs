@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 
 use bytes::{Bytes, BytesMut};
+use keyspace::dataset::{Dataset, FunctionIndex, Program, Registered};
+use keyspace::rdb;
 use lua::{Edition, Host, Library, LogLevel, Stop};
 use resp::Writer;
-use storage::dataset::{Dataset, FunctionIndex, Program, Registered};
 use storage::level::{BOUNDED_CATALOG, NEWEST};
-use storage::rdb;
 
 use super::compiled::with_lua;
 use super::docs;

@@ -3,8 +3,8 @@
 //! A command is rejected only if it adds to something that would then exceed its limit. So data above a limit can still be used, replaced
 //! and deleted. All counts are the same on every replica.
 
+use keyspace::dataset::{Dataset, NodeLimits};
 use lua::Library;
-use storage::dataset::{Dataset, NodeLimits};
 use storage::level::BOUNDED_CATALOG;
 
 use super::function::{functions, text_bytes};

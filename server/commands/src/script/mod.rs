@@ -13,7 +13,7 @@ mod limits;
 mod tokens;
 mod wait;
 
-use storage::dataset::{Dataset, Digest};
+use keyspace::dataset::{Dataset, Digest};
 use storage::level::SCRIPTS;
 
 use super::docs::Doc;

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use keyspace::dataset::{SearchIndex, View};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use search::{Index, Part, Request, Source};
 use storage::Result;
-use storage::dataset::{SearchIndex, View};
 
 use super::contents::{self, Contents, Lag};
 

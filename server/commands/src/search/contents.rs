@@ -17,14 +17,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
+use keyspace::dataset::{SearchIndex, View, first_cursor, slot_of_cursor};
+use keyspace::types::Kind;
 use parking_lot::Mutex;
 use search::{Document, Index, KeyType, Request, Schema};
 use storage::Result;
-use storage::dataset::{SearchIndex, View, first_cursor, slot_of, slot_of_cursor};
 use storage::ids::SLOT_COUNT;
 use storage::proto::shard::SlotRange;
-use storage::shard::Slots;
-use storage::types::Kind;
+use storage::shard::{Slots, slot_of};
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::access::{ContentsLock, Overlays};

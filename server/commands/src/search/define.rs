@@ -3,9 +3,9 @@
 //! With `IS_LENIENT`, a command succeeds if its effect is there already.
 
 use bytes::Bytes;
+use keyspace::dataset::{Dataset, Indexes, SearchIndex};
 use resp::Writer;
 use search::{KeyType, Schema};
-use storage::dataset::{Dataset, Indexes, SearchIndex};
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::level::{BOUNDED_CATALOG, SEARCH_PAGES};
 

@@ -1,10 +1,10 @@
 //! A hash or a JSON document, as an index sees it.
 
 use bytes::Bytes;
+use keyspace::dataset::{Object, View};
+use keyspace::types::json::{Json, Printer, Shape, Style};
+use keyspace::types::{HashRef, Item};
 use search::{Content, Document, Error, Form, KeyType, MAX_VALUES, Result, Schema, Value, Work};
-use storage::dataset::{Object, View};
-use storage::types::json::{Json, Printer, Shape, Style};
-use storage::types::{HashRef, Item};
 
 use crate::budget::Budget;
 use crate::error::{CommandError, CommandResult};

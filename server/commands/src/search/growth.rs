@@ -7,11 +7,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use keyspace::dataset::{Dataset, IndexRoom, SearchIndex};
+use keyspace::types::json::JsonValue;
 use parking_lot::RwLock;
 use search::{Content, Document, FieldKind, Form, Index, KeyType, Schema, Value};
-use storage::dataset::{Dataset, IndexRoom, SearchIndex};
 use storage::ids::DbIndex;
-use storage::types::json::JsonValue;
 
 use super::contents;
 use super::document::KeyDocument;

@@ -4,7 +4,7 @@
 //! have skipped: it comes from a Redis primary, or from before [`SEARCH_PAGES`].
 
 use bytes::Bytes;
-use storage::dataset::SearchIndex;
+use keyspace::dataset::SearchIndex;
 use storage::level::SEARCH_PAGES;
 
 use crate::args::is_one_of;

@@ -28,7 +28,7 @@ mod words;
 
 use std::sync::Arc;
 
-use storage::dataset::{Dataset, SearchIndex};
+use keyspace::dataset::{Dataset, SearchIndex};
 use storage::ids::DbIndex;
 use storage::level::SEARCH_PAGES;
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use keyspace::dataset::{SearchIndex, View};
 use prost::Message;
 use resp::Writer;
 use search::{
     Document, Error, KeyType, Part, Request, Source, Stage, Summary, SynonymGroup, Verb, Words,
 };
-use storage::dataset::{SearchIndex, View};
 use storage::level::SEARCH_PAGES;
 use storage::proto::shard::IndexDefinition;
 

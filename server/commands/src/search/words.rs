@@ -5,9 +5,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use keyspace::dataset::{SearchIndex, View, WordLists, word_change_bytes};
 use resp::Writer;
 use search::{SynonymGroup, Words};
-use storage::dataset::{SearchIndex, View, WordLists};
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::proto::shard::WordChange;
 
@@ -104,7 +104,7 @@ fn add(
     let used: usize = (first..first + DB_COUNT)
         .map(|it| dataset.word_bytes(DbIndex(it)))
         .sum();
-    if !change.words.is_empty() && used + change.bytes() > MAX_BYTES {
+    if !change.words.is_empty() && used + word_change_bytes(&change) > MAX_BYTES {
         return over(format!(
             "Synonyms and dictionaries may take {} MB at most",
             MAX_BYTES >> 20

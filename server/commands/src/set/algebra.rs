@@ -5,9 +5,9 @@
 use std::collections::HashSet;
 use std::ops::{ControlFlow, Range};
 
+use keyspace::dataset::{Object, View};
+use keyspace::types::{Item, SetRef};
 use resp::Writer;
-use storage::dataset::{Object, View};
-use storage::types::{Item, SetRef};
 
 use super::super::algebra::{Operation, look_up};
 use super::super::args::Args;

@@ -1,8 +1,8 @@
 //! Members drawn at random: SRANDMEMBER SPOP.
 
+use keyspace::types::{Edit, Set};
 use resp::Writer;
 use storage::random;
-use storage::types::{Edit, Set};
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};

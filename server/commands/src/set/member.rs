@@ -1,8 +1,8 @@
 //! Members one by one: SADD SREM SMOVE SCARD SISMEMBER SMISMEMBER SMEMBERS SSCAN.
 
+use keyspace::dataset::Object;
+use keyspace::types::SetRef;
 use resp::Writer;
-use storage::dataset::Object;
-use storage::types::SetRef;
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};

@@ -5,8 +5,8 @@ mod docs;
 mod draw;
 mod member;
 
-use storage::dataset::{Object, Taken};
-use storage::types::SetRef;
+use keyspace::dataset::{Object, Taken};
+use keyspace::types::SetRef;
 
 use super::algebra::{Operation, intersected, subtracted};
 use super::args;

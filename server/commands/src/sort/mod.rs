@@ -6,11 +6,12 @@ mod options;
 mod order;
 mod source;
 
+use keyspace::dataset::{Object, View};
+use keyspace::skew::ClockSkew;
+use keyspace::types::{End, Kind};
 use resp::Writer;
-use storage::dataset::{Object, View, slot_of};
 use storage::ids::Slot;
-use storage::skew::ClockSkew;
-use storage::types::{End, Kind};
+use storage::shard::slot_of;
 
 use super::args::Args;
 use super::context::{ReadContext, WriteContext};

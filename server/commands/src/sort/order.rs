@@ -6,7 +6,7 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use storage::types::Item;
+use keyspace::types::Item;
 
 use super::super::error::{CommandError, CommandResult};
 use super::super::number;

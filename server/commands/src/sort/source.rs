@@ -1,6 +1,6 @@
 //! The values that SORT looks up in other keys for each element.
 
-use storage::dataset::{KeyNeed, Object, Selection, Txn, View};
+use keyspace::dataset::{KeyNeed, Object, Selection, Txn, View};
 
 use super::super::error::CommandResult;
 use super::options::Pattern;

@@ -1,10 +1,10 @@
 //! Adding and trimming entries: XADD XTRIM XSETID.
 
+use keyspace::dataset::Txn;
+use keyspace::types::stream::{IdRequest, Keep, References, Stream, StreamId, Trimmed};
+use keyspace::types::{Edit, Limits};
 use resp::Writer;
-use storage::dataset::Txn;
 use storage::level::{EXACT_STREAMS, Level, REDIS_8};
-use storage::types::stream::{IdRequest, Keep, References, Stream, StreamId, Trimmed};
-use storage::types::{Edit, Limits};
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};

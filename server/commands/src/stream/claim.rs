@@ -2,11 +2,11 @@
 
 use std::ops::Bound::{Included, Unbounded};
 
+use keyspace::dataset::{GroupNeed, Object, View};
+use keyspace::types::Edit;
+use keyspace::types::stream::{Group, Pending, Stream, StreamId};
 use resp::Writer;
-use storage::dataset::{GroupNeed, Object, View};
 use storage::level::Level;
-use storage::types::Edit;
-use storage::types::stream::{Group, Pending, Stream, StreamId};
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};

@@ -1,9 +1,9 @@
 //! The cost in a script of stream commands that may visit many entries without returning them. See [`crate::cost`].
 
-use storage::dataset::{GroupNeed, Object, Selection, StreamNeed, View};
+use keyspace::dataset::{GroupNeed, Object, Selection, StreamNeed, View};
+use keyspace::types::Limits;
+use keyspace::types::stream::References;
 use storage::level::BACKLOGS;
-use storage::types::Limits;
-use storage::types::stream::References;
 
 use super::needs;
 use super::parse::{self, Syntax};

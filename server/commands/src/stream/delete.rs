@@ -1,8 +1,8 @@
 //! Deleting entries by id: XDEL XDELEX XACKDEL.
 
+use keyspace::types::Edit;
+use keyspace::types::stream::{References, Stream, StreamId};
 use resp::Writer;
-use storage::types::Edit;
-use storage::types::stream::{References, Stream, StreamId};
 
 use super::super::args::Args;
 use super::super::context::WriteContext;

@@ -1,9 +1,9 @@
 //! Delivers the entries of one stream to a consumer, for XREADGROUP.
 
+use keyspace::types::stream::{Entry, Stream, StreamId};
+use keyspace::types::{Edit, Limits};
 use resp::{Mark, Writer};
 use storage::level::{Level, REDIS_8};
-use storage::types::stream::{Entry, Stream, StreamId};
-use storage::types::{Edit, Limits};
 
 use super::super::error::{CommandError, CommandResult};
 

@@ -2,10 +2,10 @@
 //!
 //! The effects are commands of Redis 7.0 wherever these can set the result. A newer command is sent [`alone`].
 
+use keyspace::dataset::{GroupNeed, Object, Txn};
+use keyspace::types::stream::{Group, References, StreamId, StreamRef};
 use resp::Frame;
 use storage::Result;
-use storage::dataset::{GroupNeed, Object, Txn};
-use storage::types::stream::{Group, References, StreamId, StreamRef};
 
 use super::delete::{DELETED, Deletion, NOT_FOUND};
 use super::parse::{self, Syntax};

@@ -1,9 +1,9 @@
 //! Groups and their consumers: XGROUP.
 
+use keyspace::dataset::{Object, View};
+use keyspace::types::stream::{Stream, StreamId};
 use resp::Writer;
-use storage::dataset::{Object, View};
 use storage::level::{Level, REDIS_8};
-use storage::types::stream::{Stream, StreamId};
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
+use keyspace::types::stream::IdmpWindow;
 use resp::Writer;
-use storage::types::stream::IdmpWindow;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::super::args::Args;

@@ -2,9 +2,9 @@
 //!
 //! The fields that Redis 8 has added come last, unlike in Redis. So programs that read the other fields by position still find them.
 
+use keyspace::types::stream::{Consumer, Group, StreamId, StreamRef};
 use resp::Writer;
 use storage::level::{Level, REDIS_8};
-use storage::types::stream::{Consumer, Group, StreamId, StreamRef};
 
 use super::super::args::Args;
 use super::super::context::ReadContext;

@@ -1,6 +1,6 @@
 //! Limits for consumer group commands that can take many times the memory of their stream: see [`crate::budget`].
 
-use storage::types::stream::StreamId;
+use keyspace::types::stream::StreamId;
 
 use super::look;
 use crate::budget::{self, Budget};

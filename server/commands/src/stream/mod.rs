@@ -17,10 +17,10 @@ mod range;
 mod read;
 mod release;
 
+use keyspace::dataset::Object;
+use keyspace::types::stream::{Entry, Group as ConsumerGroup, StreamId, StreamRef};
 use resp::Writer;
-use storage::dataset::Object;
 use storage::level::{Level, REDIS_8};
-use storage::types::stream::{Entry, Group as ConsumerGroup, StreamId, StreamRef};
 
 use super::context::WriteContext;
 use super::cost::{self, Cost};

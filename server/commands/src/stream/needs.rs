@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use storage::dataset::{ElementNames, GroupNeed, KeyNeed, Selection, StreamNeed};
+use keyspace::dataset::{ElementNames, GroupNeed, KeyNeed, Selection, StreamNeed};
+use keyspace::types::stream::{References, StreamId};
+use keyspace::types::{End, Limits};
 use storage::level::NEWEST;
-use storage::types::stream::{References, StreamId};
-use storage::types::{End, Limits};
 
 use super::super::args::Args;
 use super::super::error::CommandResult;

@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
+use keyspace::types::Limits;
+use keyspace::types::stream::{IdRequest, Keep, References, StreamId};
 use storage::level::{Level, NEWEST, REDIS_8};
-use storage::types::Limits;
-use storage::types::stream::{IdRequest, Keep, References, StreamId};
 
 use super::super::args::Args;
 use super::super::error::{CommandError, CommandResult};

@@ -1,9 +1,9 @@
 //! Reading new entries: XREAD XREADGROUP.
 
+use keyspace::dataset::{GroupNeed, Object, View};
+use keyspace::types::stream::StreamId;
 use resp::Writer;
-use storage::dataset::{GroupNeed, Object, View};
 use storage::level::{Level, NEWEST, REDIS_8};
-use storage::types::stream::StreamId;
 
 use super::super::args::{Args, QUICK_COUNT};
 use super::super::context::{ReadContext, WriteContext};

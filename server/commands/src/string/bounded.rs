@@ -1,7 +1,7 @@
 //! INCREX: an increment within bounds, together with an expiry.
 
+use keyspace::dataset::{Expiry, Object};
 use resp::Writer;
-use storage::dataset::{Expiry, Object};
 
 use super::super::args::Args;
 use super::super::context::WriteContext;

@@ -1,8 +1,8 @@
 //! Comparing the string at a key with a value or a digest: DIGEST DELEX DELIFEQ, and the conditions of SET.
 
+use keyspace::dataset::Object;
+use keyspace::types::StringRef;
 use resp::Writer;
-use storage::dataset::Object;
-use storage::types::StringRef;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
 use super::super::args::{Args, is_one_of};

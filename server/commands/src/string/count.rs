@@ -1,7 +1,7 @@
 //! Strings as numbers: INCR DECR INCRBY DECRBY INCRBYFLOAT.
 
+use keyspace::dataset::Expiry;
 use resp::Writer;
-use storage::dataset::Expiry;
 
 use super::super::args::Args;
 use super::super::context::WriteContext;

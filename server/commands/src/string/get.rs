@@ -1,8 +1,8 @@
 //! Reading whole strings: GET MGET STRLEN GETDEL GETEX.
 
+use keyspace::dataset::WARM_KEYS;
+use keyspace::types::Kind;
 use resp::Writer;
-use storage::dataset::WARM_KEYS;
-use storage::types::Kind;
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};

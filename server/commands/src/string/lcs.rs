@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use keyspace::dataset::Object;
+use keyspace::types::Kind;
 use resp::Writer;
-use storage::dataset::Object;
-use storage::types::Kind;
 
 use super::super::args::Args;
 use super::super::context::ReadContext;

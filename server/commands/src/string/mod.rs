@@ -12,10 +12,10 @@ mod set;
 
 pub(super) use compare::has_digest;
 
+use keyspace::dataset::{Object, index_range};
+use keyspace::types::StringRef;
 use resp::Writer;
-use storage::dataset::{Object, index_range};
 use storage::level::REDIS_8;
-use storage::types::StringRef;
 
 use super::budget;
 use super::context::WriteContext;

@@ -1,7 +1,7 @@
 //! The byte range that a string command needs.
 
-use storage::dataset::Selection;
-use storage::types::Limits;
+use keyspace::dataset::Selection;
+use keyspace::types::Limits;
 
 use super::super::needs::{KeyNeeds, at_key, key_itself, nothing};
 use super::super::number::parse_i64;

@@ -1,7 +1,7 @@
 //! Parts of strings: GETRANGE SUBSTR SETRANGE APPEND.
 
+use keyspace::dataset::Expiry;
 use resp::Writer;
-use storage::dataset::Expiry;
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};

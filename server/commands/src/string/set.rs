@@ -1,7 +1,7 @@
 //! Writing whole strings: SET SETNX SETEX PSETEX MSET MSETNX MSETEX GETSET.
 
+use keyspace::dataset::{Expiry, WARM_KEYS};
 use resp::Writer;
-use storage::dataset::{Expiry, WARM_KEYS};
 use storage::level::REDIS_8;
 
 use super::super::args::{Args, is_one_of};

@@ -1,8 +1,8 @@
 //! FT.SUGGET: ranks the strings that match a prefix, by Redis's formula.
 
+use keyspace::dataset::View;
+use keyspace::types::suggestions::{Suggestion, Suggestions, fold};
 use resp::Writer;
-use storage::dataset::View;
-use storage::types::suggestions::{Suggestion, Suggestions, fold};
 
 use super::{count_letters, suggestions};
 use crate::args::Args;

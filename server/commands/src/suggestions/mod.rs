@@ -3,9 +3,9 @@
 mod docs;
 mod get;
 
+use keyspace::dataset::{KeyNeed, Object, View};
+use keyspace::types::suggestions::{MAX_TEXT_BYTES, Suggestions};
 use resp::Writer;
-use storage::dataset::{KeyNeed, Object, View};
-use storage::types::suggestions::{MAX_TEXT_BYTES, Suggestions};
 
 use crate::args::Args;
 use crate::budget;

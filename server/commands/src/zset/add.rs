@@ -1,7 +1,7 @@
 //! Setting scores: ZADD ZINCRBY.
 
+use keyspace::types::Change;
 use resp::Writer;
-use storage::types::Change;
 
 use super::super::args::Args;
 use super::super::context::WriteContext;

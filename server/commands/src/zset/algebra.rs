@@ -3,10 +3,10 @@
 
 use std::collections::HashMap;
 
+use keyspace::dataset::{Object, View};
+use keyspace::types::{Item, SetRef, SortedSetRef};
 use resp::Writer;
-use storage::dataset::{Object, View};
 use storage::level::REDIS_8;
-use storage::types::{Item, SetRef, SortedSetRef};
 
 use super::super::algebra::{Operation, look_up};
 use super::super::args::Args;

@@ -1,7 +1,7 @@
 //! Blocking pops: BZPOPMIN BZPOPMAX BZMPOP. [`super::super::waiting`] explains where they wait.
 
+use keyspace::types::Kind;
 use resp::{Frame, Writer};
-use storage::types::Kind;
 
 use super::super::args::Args;
 use super::super::context::WriteContext;

@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use storage::types::MemberBound;
+use keyspace::types::MemberBound;
 
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_f64_leniently;
@@ -49,7 +49,7 @@ fn member(text: &[u8]) -> Option<MemberBound<'_>> {
 mod tests {
     use std::ops::Bound::{Excluded, Included};
 
-    use storage::types::MemberBound;
+    use keyspace::types::MemberBound;
 
     use super::{members, scores};
 

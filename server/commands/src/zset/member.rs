@@ -1,7 +1,7 @@
 //! Reading and counting members: ZCARD ZSCORE ZMSCORE ZRANK ZREVRANK ZCOUNT ZLEXCOUNT ZSCAN ZRANDMEMBER.
 
+use keyspace::types::SortedSetRef;
 use resp::{DoubleBuffer, Writer};
-use storage::types::SortedSetRef;
 
 use super::super::args::Args;
 use super::super::context::ReadContext;

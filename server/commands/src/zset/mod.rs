@@ -12,10 +12,10 @@ mod query;
 mod range;
 mod remove;
 
+use keyspace::dataset::{Object, Taken};
+use keyspace::types::{Item, SortedSetRef};
 use resp::{Protocol, Writer};
-use storage::dataset::{Object, Taken};
 use storage::level::WAITS;
-use storage::types::{Item, SortedSetRef};
 
 use self::pop::End;
 use super::algebra::{Operation, intersected, subtracted};

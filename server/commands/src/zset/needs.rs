@@ -2,8 +2,8 @@
 
 use std::ops::Bound;
 
-use storage::dataset::{ElementNames, RankSelection, RankSpan, Selection};
-use storage::types::{Limits, MemberBound};
+use keyspace::dataset::{ElementNames, RankSelection, RankSpan, Selection};
+use keyspace::types::{Limits, MemberBound};
 
 use super::super::args::Args;
 use super::super::needs::{self, KeyNeeds, at_each, members_after_flags};
@@ -207,7 +207,7 @@ pub(super) fn ends<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
 mod tests {
     use std::ops::Bound::{Excluded, Included, Unbounded};
 
-    use storage::dataset::KeyNeed;
+    use keyspace::dataset::KeyNeed;
 
     use super::*;
     use crate::table::data_commands;

@@ -2,8 +2,8 @@
 
 use std::ops::{Bound, Range};
 
-use storage::dataset::{RankSelection, RankSpan, index_range};
-use storage::types::{MemberBound, SortedSetRef};
+use keyspace::dataset::{RankSelection, RankSpan, index_range};
+use keyspace::types::{MemberBound, SortedSetRef};
 
 use super::super::args::Args;
 use super::super::error::{CommandError, CommandResult};

@@ -1,7 +1,7 @@
 //! Ranges of members: ZRANGE ZRANGEBYSCORE ZRANGEBYLEX ZREVRANGE ZREVRANGEBYSCORE ZREVRANGEBYLEX ZRANGESTORE.
 
+use keyspace::dataset::{Object, View};
 use resp::Writer;
-use storage::dataset::{Object, View};
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};

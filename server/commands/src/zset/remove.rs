@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
+use keyspace::dataset::{Object, View};
+use keyspace::types::{Edit, SortedSet, SortedSetRef};
 use resp::Writer;
-use storage::dataset::{Object, View};
-use storage::types::{Edit, SortedSet, SortedSetRef};
 
 use super::super::args::Args;
 use super::super::context::WriteContext;

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 
 use commands::script::Program;
 use commands::spec::{DataCommand, DataHandler, Flags};
-use storage::dataset::Dataset;
+use keyspace::dataset::Dataset;
 use storage::proto::command::{PauseChange, Request};
 use storage::proto::store::Pause;
 

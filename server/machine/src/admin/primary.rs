@@ -22,11 +22,11 @@ use commands::key::db_index;
 use commands::number::parse_usize;
 use commands::traits::ItemFailure;
 use resp::{Protocol, Writer};
-use storage::dataset::slot_of;
 use storage::ids::DbIndex;
 use storage::level::{EXACT_LINK, Level, PARTIAL_FAILURES};
 use storage::proto::command::{PrimaryAction, ReplicationEntry, Request};
 use storage::proto::store::{Handover, LinkState, Primary};
+use storage::shard::slot_of;
 
 use crate::memory::bounds::is_refused;
 use crate::request::framing;

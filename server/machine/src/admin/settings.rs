@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::BufMut;
-use storage::dataset::Dataset;
+use keyspace::dataset::Dataset;
 use storage::proto::command::SettingChange;
 use storage::proto::store::ClusterSettings;
 use tokio::sync::watch;

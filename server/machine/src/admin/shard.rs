@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use commands::script;
+use keyspace::dataset::{Dataset, StoredUsers};
 use prost::Message;
-use storage::dataset::{Dataset, StoredUsers};
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{ShardCommand, ShardCommandResult};
 use storage::shard::Shard;

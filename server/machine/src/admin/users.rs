@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use base::acl::Users;
+use keyspace::dataset::{Dataset, StoredUsers};
 use resp::{Protocol, Writer};
-use storage::dataset::{Dataset, StoredUsers};
 use storage::proto::command::UsersMessage;
 
 use crate::{Execution, Machine};

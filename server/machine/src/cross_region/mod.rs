@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use commands::script;
+use keyspace::dataset::Dataset;
 use parking_lot::Mutex;
 use prost::Message;
-use storage::dataset::Dataset;
 use storage::ids::Term;
 use storage::level::Level;
 use storage::proto::command::commit_step::Step;
@@ -182,8 +182,8 @@ impl Execution<'_, '_> {
 
 #[cfg(test)]
 mod tests {
+    use keyspace::dataset::DatasetOptions;
     use parking_lot::RwLock;
-    use storage::dataset::DatasetOptions;
     use storage::engine::memory::MemoryEngine;
     use storage::ids::{FIRST_REGION, LogIndex};
     use storage::level;

@@ -5,12 +5,12 @@
 use std::sync::Arc;
 
 use base::notify::pubsub::Space;
-use storage::dataset::{HeldSource, KeyEvent, MISSED, Missing, PrivateChanges, PrivateDataset};
+use keyspace::dataset::{HeldSource, KeyEvent, MISSED, Missing, PrivateChanges, PrivateDataset};
+use keyspace::skew::ClockSkew;
+use keyspace::types::Limits;
 use storage::ids::{LogIndex, Term};
 use storage::proto::command::{Published, RaftCmdRequest, RaftCmdResponse, Request, RequestHeader};
 use storage::random;
-use storage::skew::ClockSkew;
-use storage::types::Limits;
 
 use crate::request::{framing, unix_time};
 use crate::script::called::Called;

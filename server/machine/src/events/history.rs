@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use keyspace::dataset::{Changed, Dataset};
 use parking_lot::Mutex;
-use storage::dataset::{Changed, Dataset};
 use storage::ids::LogIndex;
 use tokio::sync::watch;
 

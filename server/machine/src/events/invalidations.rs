@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::notify::tracking::{Tracking, TrackingClient};
-use storage::dataset::Txn;
+use keyspace::dataset::Txn;
 use storage::proto::command::Request;
 
 use crate::EventHistory;

@@ -17,8 +17,8 @@ use std::time::Instant;
 
 use base::config::key_events::{KeyEvents, OVERWRITTEN, TYPE_CHANGED};
 use base::notify::pubsub::{LogPositions, MessageOrigin, Space};
+use keyspace::dataset::{Dataset, KeyEvent, MISSED, Txn};
 use parking_lot::{Mutex, RwLock};
-use storage::dataset::{Dataset, KeyEvent, MISSED, Txn};
 use storage::ids::{LogIndex, RegionId, StoreId};
 use storage::proto::command::{Request, RequestHeader};
 use tokio::sync::Notify;

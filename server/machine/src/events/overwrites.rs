@@ -7,10 +7,10 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use base::config::key_events::{OVERWRITTEN, TYPE_CHANGED};
-use storage::dataset::{KeyEvent, Txn};
+use keyspace::dataset::{KeyEvent, Txn};
+use keyspace::types::Kind;
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::level::REDIS_8;
-use storage::types::Kind;
 
 use crate::call::Call;
 

@@ -11,8 +11,8 @@ use std::sync::atomic::Ordering;
 use commands::budget::{self, Budget};
 use commands::error::CommandResult;
 use commands::spec::{DataHandler, Flags};
+use keyspace::dataset::Txn;
 use resp::Writer;
-use storage::dataset::Txn;
 use storage::proto::command::Request;
 
 use crate::{ApplyContext, Call, Execution, Machine, call};

@@ -10,7 +10,7 @@ use std::time::Duration;
 use base::os::allocator;
 use base::os::allocator::resident;
 use base::os::system;
-use storage::dataset::Headroom;
+use keyspace::dataset::Headroom;
 
 use crate::Machine;
 

@@ -1,10 +1,10 @@
-//! Reads the records that the next entry needs from disk, under the shared lock: see [`storage::dataset::EarlyReads`].
+//! Reads the records that the next entry needs from disk, under the shared lock: see [`keyspace::dataset::EarlyReads`].
 
 use bytes::Bytes;
+use keyspace::dataset::{Dataset, EarlyReads};
+use keyspace::types::Limits;
 use prost::Message;
-use storage::dataset::{Dataset, EarlyReads};
 use storage::proto::command::{RaftCmdRequest, Request};
-use storage::types::Limits;
 
 use crate::call::Call;
 use crate::request::framing;

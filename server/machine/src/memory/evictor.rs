@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use commands::search::contents;
+use keyspace::dataset::{Chooser, DiskChooser, EvictionPolicy, Resource, Victim};
 use storage::Result;
-use storage::dataset::{Chooser, DiskChooser, EvictionPolicy, Resource, Victim};
 use storage::proto::command::{EvictedKey, Request};
 
 use crate::Machine;

@@ -1,9 +1,9 @@
-//! Loads a large collection while other clients work on it: see [`storage::dataset::CollectionLoad`].
+//! Loads a large collection while other clients work on it: see [`keyspace::dataset::CollectionLoad`].
 
 use std::time::Instant;
 
 use base::insight::LatencyEvent;
-use storage::dataset::{CollectionLoad, LoadOutcome};
+use keyspace::dataset::{CollectionLoad, LoadOutcome};
 
 use crate::Machine;
 use crate::memory::clearing::Clearing;

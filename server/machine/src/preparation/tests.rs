@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use keyspace::dataset::{DatasetOptions, KeyEvent, KeyFingerprint};
+use keyspace::rdb;
 use parking_lot::RwLock;
 use prost::Message;
-use storage::dataset::{DatasetOptions, KeyEvent, KeyFingerprint};
 use storage::engine::Engine;
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, Term};
 use storage::proto::command::RequestHeader;
-use storage::{level, random, rdb};
+use storage::{level, random};
 
 use super::*;
 

@@ -8,8 +8,8 @@
 
 use std::collections::HashMap;
 
+use keyspace::dataset::Dataset;
 use parking_lot::Mutex;
-use storage::dataset::Dataset;
 use storage::ids::LogIndex;
 use storage::proto::command::{Origin, RaftCmdResponse};
 

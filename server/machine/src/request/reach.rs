@@ -7,9 +7,10 @@ use std::sync::Arc;
 use commands::links::Links;
 use commands::sort;
 use commands::spread::{Cover, Join, Spread};
-use storage::dataset::{Dataset, MissingSlots, has_hash_tag, slot_of};
+use keyspace::dataset::{Dataset, MissingSlots};
 use storage::ids::{DbIndex, Slot};
 use storage::proto::command::SeriesDefaults;
+use storage::shard::{has_hash_tag, slot_of};
 
 use crate::Call;
 

@@ -1,4 +1,4 @@
-//! Translates Unix times in commands to the Region's time. While the Region's time is ahead ([`storage::skew`]), the leader rewrites such
+//! Translates Unix times in commands to the Region's time. While the Region's time is ahead ([`keyspace::skew`]), the leader rewrites such
 //! commands before they enter the log.
 //!
 //! So every replica executes the same command, whatever its release. Redis does something similar: its replicas get PXAT and the like,
@@ -10,8 +10,8 @@ use bytes::{Bytes, BytesMut};
 use commands::number::parse_i64;
 use commands::table::data_commands;
 use commands::traits::UnixTime;
+use keyspace::skew::ClockSkew;
 use smallvec::SmallVec;
-use storage::skew::ClockSkew;
 
 use crate::request::framing;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use base::acl::{AclRefusal, CommandContext, CommandDirectory, User};
 use commands::error::{CommandError, CommandResult};
 use commands::search;
-use storage::dataset::{Dataset, View};
+use keyspace::dataset::{Dataset, View};
 use storage::ids::DbIndex;
 use storage::level::Level;
 use storage::level::SEARCH_PAGES;

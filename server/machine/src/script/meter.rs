@@ -6,8 +6,8 @@ use commands::budget;
 use commands::cost::Cost;
 use commands::error::CommandResult;
 use commands::spec::Flags;
+use keyspace::dataset::{KeyNeed, Selection, Txn};
 use resp::Writer;
-use storage::dataset::{KeyNeed, Selection, Txn};
 use storage::level::SCRIPT_WORK;
 
 use crate::call::{ApplyContext, Call};

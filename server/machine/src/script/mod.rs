@@ -29,14 +29,14 @@ use commands::script::{self, Compiled, NamedBy};
 use commands::spec::{Flags, Group, Spec};
 use commands::table::data_commands;
 use commands::{budget, cost, docs};
+use keyspace::dataset::{Program, Txn, View};
+use keyspace::skew::ClockSkew;
 use lua::{Ending, Host, LogLevel, Run, Stop};
 use resp::{Protocol, Writer};
-use storage::dataset::{Program, Txn, View};
 use storage::ids::DbIndex;
 use storage::level::{EXACT_PERMISSIONS, Level, REDIS_8, SAFEGUARDS, SCRIPT_WORK, SCRIPTS};
 use storage::proto::command::Lack;
 use storage::random;
-use storage::skew::ClockSkew;
 
 use crate::call::{ApplyContext, Call, Ran, ReadEffects, answer};
 use crate::events::RegionEvent;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use commands::error::{CommandError, CommandResult};
 use commands::script::{self, Compiled, Given, NamedBy};
+use keyspace::dataset::{Dataset, Program};
 use lua::{Edition, Host, Run};
 use resp::Writer;
-use storage::dataset::{Dataset, Program};
 
 /// A script or function that is ready to run.
 pub(crate) struct Runnable {

@@ -7,8 +7,8 @@
 //!
 //! A command that follows a [link](commands::links) to another slot takes the same way. That is known before it runs.
 
+use keyspace::dataset::Dataset;
 use resp::{Protocol, Writer};
-use storage::dataset::Dataset;
 use storage::level::UNDONE_SCRIPTS;
 use storage::proto::command::Request;
 

@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::{Bytes, BytesMut};
 use commands::context::ReadContext;
 use commands::waiting::{Ready, Want};
+use keyspace::skew::ClockSkew;
 use storage::level::{Level, TAKES_BETWEEN_COMMANDS};
 use storage::proto::command::Request;
-use storage::skew::ClockSkew;
 
 use crate::request::framing;
 use crate::waits::{self, WaitCondition};

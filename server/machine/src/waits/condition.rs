@@ -3,13 +3,13 @@
 use bytes::{Bytes, BytesMut};
 use commands::context::ReadContext;
 use commands::waiting::{Ready, Want};
+use keyspace::dataset::{Dataset, View};
+use keyspace::skew::ClockSkew;
 use resp::Writer;
 use smallvec::SmallVec;
-use storage::dataset::{Dataset, View};
 use storage::ids::DbIndex;
 use storage::level::Level;
 use storage::proto::command::Request;
-use storage::skew::ClockSkew;
 
 use crate::request::framing;
 use crate::{Call, Ran, ReadEffects, protocol};

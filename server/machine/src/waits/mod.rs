@@ -32,8 +32,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use base::acl::{CommandDirectory, Users};
+use keyspace::dataset::{Dataset, Touches};
 use parking_lot::Mutex;
-use storage::dataset::{Dataset, Touches};
 use storage::ids::{DbIndex, StoreId};
 use storage::proto::command::{Origin, RaftCmdResponse, Request, RequestHeader};
 use tokio::sync::{Notify, oneshot};

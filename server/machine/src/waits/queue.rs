@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use commands::waiting::{Supply, Want};
+use keyspace::dataset::{Dataset, KeyFingerprint, Touches};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
-use storage::dataset::{Dataset, KeyFingerprint, Touches};
 use storage::ids::{DbIndex, StoreId};
 use storage::level::NEWEST;
 use storage::proto::command::{Origin, RaftCmdResponse, Request, RequestHeader};

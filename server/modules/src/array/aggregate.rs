@@ -8,8 +8,8 @@ use commands::context::ReadContext;
 use commands::error::{CommandError, CommandResult};
 use commands::long_double::{LongDouble, Parsed};
 use itoa::Buffer;
+use keyspace::dataset::View;
 use resp::Writer;
-use storage::dataset::View;
 
 use super::layout::{Array, Span};
 use super::leaf::{Leaf, MAX_ELEMENTS};

@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use commands::error::CommandResult;
+use keyspace::types::paged::{PageRun, PagesMut};
 use smallvec::SmallVec;
 use storage::Result;
-use storage::types::paged::{PageRun, PagesMut};
 
 use super::layout::{Array, Head, Span, TAIL_AT, key_of_long};
 use super::leaf::{Leaf, LeafMut, Stored};

@@ -11,7 +11,7 @@
 use std::ops::Range;
 
 use commands::error::CommandResult;
-use storage::types::paged::{Page, PageKey, Pages};
+use keyspace::types::paged::{Page, PageKey, Pages};
 use storage::{Error, Result};
 
 use super::leaf::{Leaf, Stored};

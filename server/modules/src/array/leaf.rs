@@ -10,7 +10,7 @@
 
 use std::ops::Range;
 
-use storage::types::parse_int;
+use keyspace::types::parse_int;
 
 /// A longer leaf is split. Each write copies its leaf to the disk.
 pub(super) const MAX_BYTES: usize = 512;

@@ -3,7 +3,7 @@
 use commands::budget::Budget;
 use commands::context::ReadContext;
 use commands::error::{CommandError, CommandResult};
-use storage::dataset::View;
+use keyspace::dataset::View;
 
 use super::layout::Array;
 use super::leaf::Stored;

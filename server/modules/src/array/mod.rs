@@ -29,10 +29,10 @@ use commands::error::CommandResult;
 use commands::key_specs::{DELETE, READ, UPDATE};
 use commands::spec::{DataCommand, Group};
 use commands::traits::Time;
+use keyspace::dataset::View;
+use keyspace::types::Kind;
+use keyspace::types::paged::Paged;
 use resp::Writer;
-use storage::dataset::View;
-use storage::types::Kind;
-use storage::types::paged::Paged;
 
 use self::layout::Array;
 pub(crate) use self::rdb::FORMAT;

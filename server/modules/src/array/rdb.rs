@@ -4,10 +4,10 @@
 
 use commands::error::CommandError;
 use itoa::Buffer;
+use keyspace::types::codec::{ARRAY, Sink, string};
+use keyspace::types::paged::{CommandSink, Format, Pages, PagesMut};
+use keyspace::types::{Kind, parse_int};
 use storage::Result;
-use storage::types::codec::{ARRAY, Sink, string};
-use storage::types::paged::{CommandSink, Format, Pages, PagesMut};
-use storage::types::{Kind, parse_int};
 
 use super::double;
 use super::edit::ArrayMut;

@@ -4,8 +4,8 @@ use commands::args::Args;
 use commands::context::ReadContext;
 use commands::error::{CommandError, CommandResult};
 use itoa::Buffer;
+use keyspace::dataset::View;
 use resp::{Mark, Writer};
-use storage::dataset::View;
 use storage::level::EXACT_LAST_ITEMS;
 
 use super::layout::{Array, Head, MAX_INDEX, Span};

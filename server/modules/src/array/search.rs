@@ -7,8 +7,8 @@ use commands::budget::Budget;
 use commands::context::ReadContext;
 use commands::error::{CommandError, CommandResult};
 use commands::glob;
+use keyspace::dataset::View;
 use resp::Writer;
-use storage::dataset::View;
 
 use super::layout::{Array, Span};
 use super::meter::{self, Meter, value_fuel};

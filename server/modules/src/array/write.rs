@@ -7,11 +7,11 @@ use commands::budget::{self, Budget};
 use commands::context::WriteContext;
 use commands::error::{CommandError, CommandResult};
 use itoa::Buffer;
+use keyspace::dataset::{Txn, View};
+use keyspace::types::Kind;
+use keyspace::types::paged::PAGE_OVERHEAD_BYTES;
 use resp::Writer;
 use smallvec::SmallVec;
-use storage::dataset::{Txn, View};
-use storage::types::Kind;
-use storage::types::paged::PAGE_OVERHEAD_BYTES;
 
 use super::edit::{ArrayMut, WholeLeaves};
 use super::layout::{Array, Head, Span};

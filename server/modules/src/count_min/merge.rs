@@ -3,8 +3,8 @@
 use commands::args::{Args, is_one_of};
 use commands::context::WriteContext;
 use commands::error::{CommandError, CommandResult};
+use keyspace::dataset::View;
 use resp::Writer;
-use storage::dataset::View;
 
 use super::{COUNTER_BYTES, SUM, TYPE, grid};
 use crate::sketch::{

@@ -14,11 +14,11 @@ use commands::error::CommandResult;
 use commands::key_specs::{INSERT, INSPECT, MODIFY, READ, UPDATE};
 use commands::spec::{DataCommand, Group};
 use commands::traits::ItemFailure;
+use keyspace::dataset::Txn;
+use keyspace::types::Kind;
+use keyspace::types::codec::module::{self, ModuleReader, ModuleType};
+use keyspace::types::paged::Format;
 use resp::Writer;
-use storage::dataset::Txn;
-use storage::types::Kind;
-use storage::types::codec::module::{self, ModuleReader, ModuleType};
-use storage::types::paged::Format;
 
 use crate::sketch::{
     Draft, Fields, Grid, SketchType, WRITE_FACTOR, fields, float, integer, positive, rdb, require,

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use commands::error::CommandResult;
-use storage::types::murmur64a;
+use keyspace::types::murmur64a;
 
 use crate::sketch::{Draft, Fields, MAX_BYTES, PAGE_BYTES, is_zero, require};
 

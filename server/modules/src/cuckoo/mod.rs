@@ -13,8 +13,8 @@ use commands::error::{CommandError, CommandResult};
 use commands::key_specs::{DELETE, INSERT, INSPECT, READ, UPDATE};
 use commands::spec::{DataCommand, Group};
 use commands::traits::{ItemFailure, Time};
-use storage::dataset::View;
-use storage::types::Kind;
+use keyspace::dataset::View;
+use keyspace::types::Kind;
 
 use self::filter::{Effort, Filter, MAX_SUB_FILTERS};
 pub(crate) use self::transfer::FORMAT;

@@ -8,9 +8,9 @@
 use commands::args::Args;
 use commands::context::{ReadContext, WriteContext};
 use commands::error::{CommandError, CommandResult};
+use keyspace::types::codec::module::{self, ModuleReader, ModuleType};
+use keyspace::types::paged::{CommandSink, Format, Pages};
 use resp::Writer;
-use storage::types::codec::module::{self, ModuleReader, ModuleType};
-use storage::types::paged::{CommandSink, Format, Pages};
 
 use super::filter::Filter;
 use super::{EXISTS, TYPE};

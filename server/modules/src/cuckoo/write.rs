@@ -5,8 +5,8 @@ use commands::context::WriteContext;
 use commands::effects::{Effects, Write, rules};
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
+use keyspace::dataset::Txn;
 use resp::{Frame, Protocol, Writer};
-use storage::dataset::Txn;
 
 use super::filter::{Effort, Filter, MAX_BUCKET_SIZE, MAX_EXPANSION, MAX_ITERATIONS, Print};
 use super::{EXISTS, TYPE, found};

@@ -13,8 +13,8 @@ use std::ops::Range;
 
 use commands::budget::Budget;
 use commands::error::CommandResult;
+use keyspace::types::paged::{Page, Pages, PagesMut};
 use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
-use storage::types::paged::{Page, Pages, PagesMut};
 
 const VERSION: u8 = 1;
 
@@ -263,7 +263,7 @@ pub(crate) fn is_zero(bytes: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use storage::types::paged::Paged;
+    use keyspace::types::paged::Paged;
 
     use super::*;
 

@@ -11,9 +11,9 @@ use commands::budget::{self, Budget};
 use commands::context::ReadContext;
 use commands::error::{CommandError, CommandResult};
 use commands::number::{parse_f64, parse_i64};
+use keyspace::dataset::{Txn, View};
+use keyspace::types::Kind;
 use resp::Writer;
-use storage::dataset::{Txn, View};
-use storage::types::Kind;
 
 pub(crate) use self::draft::{Draft, Fields, LOOKUP_STEPS, PAGE_BYTES, is_zero};
 pub(crate) use self::grid::{Grid, murmur2};

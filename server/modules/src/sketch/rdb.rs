@@ -1,13 +1,13 @@
 //! The frame around each sketch's items in RDB's encoding.
 
 use commands::error::{CommandError, CommandResult};
-use storage::types::codec::module::{ModuleReader, ModuleType, Writer};
-use storage::types::codec::{COMMON, Sink};
-use storage::types::paged::{Pages, PagesMut};
+use keyspace::types::codec::module::{ModuleReader, ModuleType, Writer};
+use keyspace::types::codec::{COMMON, Sink};
+use keyspace::types::paged::{Pages, PagesMut};
 
 use super::Draft;
 
-/// For [`Format::write`](storage::types::paged::Format::write).
+/// For [`Format::write`](keyspace::types::paged::Format::write).
 pub(crate) fn encode(
     module_type: ModuleType,
     value: Pages<'_>,
@@ -23,7 +23,7 @@ pub(crate) fn encode(
     }
 }
 
-/// For [`Format::read`](storage::types::paged::Format::read).
+/// For [`Format::read`](keyspace::types::paged::Format::read).
 pub(crate) fn decode(
     input: &mut &[u8],
     value: &mut PagesMut<'_>,

@@ -13,7 +13,7 @@ use commands::effects::rules;
 use commands::key_specs::{DELETE, INSERT, INSPECT, READ, UPDATE};
 use commands::spec::{DataCommand, Group, ReadFn};
 use commands::traits::Time;
-use storage::types::Kind;
+use keyspace::types::Kind;
 
 use self::digest::Digest;
 pub(crate) use self::transfer::FORMAT;

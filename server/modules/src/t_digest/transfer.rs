@@ -7,8 +7,8 @@
 //! | merged weight, buffered weight, the means of the merged centroids, their weights | floats |
 
 use commands::error::CommandResult;
-use storage::types::codec::module::{ModuleReader, ModuleType, Writer};
-use storage::types::paged::Format;
+use keyspace::types::codec::module::{ModuleReader, ModuleType, Writer};
+use keyspace::types::paged::Format;
 
 use super::TYPE;
 use super::digest::{Centroid, Digest, MAX_COMPRESSION};

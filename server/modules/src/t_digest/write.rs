@@ -3,8 +3,8 @@
 use commands::args::{Args, is_one_of};
 use commands::context::WriteContext;
 use commands::error::CommandResult;
+use keyspace::dataset::View;
 use resp::Writer;
-use storage::dataset::View;
 
 use super::digest::{Centroid, Digest, MAX_COMPRESSION};
 use super::{CENTROID_FUEL, TYPE};

@@ -2,7 +2,7 @@
 //!
 //! Sums are formed in Redis's order, so that a Redis replica computes the same digits.
 
-use storage::types::series::AGGREGATORS;
+use keyspace::types::series::AGGREGATORS;
 
 use super::{Sample, without_payload};
 

@@ -4,8 +4,8 @@
 //! something for the destination.
 
 use commands::error::CommandResult;
+use keyspace::dataset::{Txn, View};
 use storage::Result;
-use storage::dataset::{Txn, View};
 
 use super::rule::{Change, Rule};
 use super::store::{Links, Series, SeriesMut};

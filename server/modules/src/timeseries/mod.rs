@@ -28,8 +28,8 @@ use commands::error::{CommandError, CommandResult};
 use commands::key_specs::{DELETE, INSERT, MODIFY, READ, UPDATE};
 use commands::spec::{DataCommand, Group};
 use commands::traits::Time;
-use storage::dataset::{Txn, View};
-use storage::types::Kind;
+use keyspace::dataset::{Txn, View};
+use keyspace::types::Kind;
 
 use self::query::info;
 pub(crate) use self::rdb::FORMAT;

@@ -17,9 +17,9 @@ use commands::key_specs::{INSERT, INSPECT, MODIFY, READ};
 use commands::number::parse_usize;
 use commands::spec::{DataCommand, Group};
 use commands::traits::ItemFailure;
+use keyspace::dataset::View;
+use keyspace::types::Kind;
 use resp::Writer;
-use storage::dataset::View;
-use storage::types::Kind;
 
 use self::heap::ENTRIES_OF_PAGE;
 use self::keeper::Keeper;

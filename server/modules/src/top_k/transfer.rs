@@ -3,8 +3,8 @@
 //! An entry is six words of 32 bits there: the fingerprint, the item's length, two for a pointer, the count, and padding.
 
 use commands::error::CommandResult;
-use storage::types::codec::module::{ModuleReader, ModuleType, Writer};
-use storage::types::paged::Format;
+use keyspace::types::codec::module::{ModuleReader, ModuleType, Writer};
+use keyspace::types::paged::Format;
 
 use super::TYPE;
 use super::heap::{self, Entry};

@@ -31,7 +31,7 @@ use commands::error::{CommandError, CommandResult};
 use commands::key_specs::{DELETE, INSPECT, READ, UPDATE};
 use commands::spec::{DataCommand, Group};
 use commands::traits::Time;
-use storage::types::Kind;
+use keyspace::types::Kind;
 
 pub(crate) use self::rdb::FORMAT;
 

@@ -8,11 +8,11 @@
 //! - the head of its [record](super::vector).
 
 use commands::budget::Budget;
+use keyspace::types::codec::Sink;
+use keyspace::types::codec::module::{ModuleReader, Writer};
+use keyspace::types::paged::{CommandSink, Format, Pages, PagesMut};
+use keyspace::types::{DigestFn, ModuleType, ValueDigest, unordered};
 use storage::Result;
-use storage::types::codec::Sink;
-use storage::types::codec::module::{ModuleReader, Writer};
-use storage::types::paged::{CommandSink, Format, Pages, PagesMut};
-use storage::types::{DigestFn, ModuleType, ValueDigest, unordered};
 
 use super::set::{Header, Id, Layers, M_RANGE, MAX_HEIGHT, Set};
 use super::vector::{self, HEAD_BYTES, MAX_DIMENSIONS, Quantisation, Shape};
@@ -63,7 +63,7 @@ fn write(pages: Pages<'_>, out: &mut dyn Sink) -> Result<u16> {
             .chain(0..entry)
             .try_for_each(|id| write_element(&set, id, out))
     })?;
-    Ok(storage::types::codec::COMMON)
+    Ok(keyspace::types::codec::COMMON)
 }
 
 /// Writes version 0, for which Redis computes the hints itself. Its ids begin at 1.

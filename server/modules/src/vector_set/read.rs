@@ -7,9 +7,9 @@ use commands::budget::Budget;
 use commands::context::ReadContext;
 use commands::error::{CommandError, CommandResult};
 use commands::sample::{self, Draw};
+use keyspace::dataset::View;
 use resp::Writer;
 use search::hnsw::Visited;
-use storage::dataset::View;
 
 use super::KIND;
 use super::set::{Id, NAMES, Set, name_key, words};

@@ -20,7 +20,7 @@ use std::ops::{Deref, Range};
 
 use commands::budget::Budget;
 use commands::error::{CommandError, CommandResult};
-use storage::types::paged::{MAX_NAME_BYTES, PAGE_OVERHEAD_BYTES, Page, PageKey, Pages, PagesMut};
+use keyspace::types::paged::{MAX_NAME_BYTES, PAGE_OVERHEAD_BYTES, Page, PageKey, Pages, PagesMut};
 use storage::{Error, Result};
 
 use super::vector::{Probe, Quantisation, Shape};

@@ -5,8 +5,8 @@ use commands::budget::Budget;
 use commands::context::ReadContext;
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_f64;
+use keyspace::dataset::View;
 use resp::{Protocol, Writer};
-use storage::dataset::View;
 
 use super::filter::Filter;
 use super::set::Set;

@@ -4,9 +4,9 @@ use commands::args::Args;
 use commands::budget::{self, Budget};
 use commands::context::WriteContext;
 use commands::error::{CommandError, CommandResult};
+use keyspace::dataset::{Txn, View};
+use keyspace::types::paged::Paged;
 use resp::Writer;
-use storage::dataset::{Txn, View};
-use storage::types::paged::Paged;
 
 use super::set::{Changes, Header, Id, M_RANGE, Set};
 use super::vector::{self, Quantisation, Shape};

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use base::insight::BatchKind;
 use base::notify::tracking::TrackingClient;
 use base::session::ReplyMode;
+use keyspace::dataset::WARM_KEYS;
 use machine::{Caller, Ran, Reach};
 use resp::Writer;
-use storage::dataset::WARM_KEYS;
 
 use super::dispatch::{Passed, Row};
 use super::runner::{FLUSH_BYTES, PipelineRunner};

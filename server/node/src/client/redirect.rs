@@ -15,8 +15,8 @@ use base::session::{Session, SessionWatch};
 use commands::error::{CommandError, CommandResult};
 use commands::spec::{DataCommand, DataHandler};
 use machine::shuns_cluster;
-use storage::dataset::slot_of;
 use storage::ids::{Slot, StoreId};
+use storage::shard::slot_of;
 
 use crate::route::Target;
 use crate::services::registry::{CommandHandler, RegistryEntry, Verb};

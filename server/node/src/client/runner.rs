@@ -14,9 +14,9 @@ use commands::error::{CommandError, CommandResult};
 use commands::spec::Group;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use keyspace::dataset::WARM_KEYS;
 use resp::Writer;
 use smallvec::SmallVec;
-use storage::dataset::WARM_KEYS;
 use storage::proto::command::RaftCmdResponse;
 use tokio::time::sleep;
 

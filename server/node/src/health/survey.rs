@@ -10,7 +10,7 @@ use std::time::Duration;
 use base::notify::monitor::{CommandOrigin, Observer};
 use machine::{Call, Reach};
 use parking_lot::Mutex;
-use storage::dataset::slot_of;
+use storage::shard::slot_of;
 
 use storage::level::UNDONE_SCRIPTS;
 use storage::proto::insight::affected::Effect;

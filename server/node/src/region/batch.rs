@@ -2,11 +2,11 @@
 
 use bytes::{Bytes, BytesMut};
 use commands::spec::Flags;
+use keyspace::rdb;
 use machine::{Call, framing, transaction};
 use raftstore::{Error, Result};
 use storage::level::{self, Level};
 use storage::proto::command::{Lack, RaftCmdResponse, Request};
-use storage::rdb;
 
 /// The most bytes of commands in a batch; the next command starts another. This bounds the duration of one entry, and of one exclusive
 /// lock.

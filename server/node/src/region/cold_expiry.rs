@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use base::os::beat;
-use storage::dataset::SweepCursor;
+use keyspace::dataset::SweepCursor;
 
 use super::Region;
 use crate::store::unreadable;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use commands::error::CommandResult;
+use keyspace::dataset::{Dataset, RECORD_FORMAT};
 use machine::SaveGuard;
 use raftstore::{Error, LogPin};
-use storage::dataset::Dataset;
 use storage::ids::{LogIndex, StoreId, Term};
 use storage::peer_storage::is_stub;
 use storage::peer_storage::read::{is_truncated, stored_entries};
@@ -35,7 +35,7 @@ impl Region {
 
     /// The data as of the last checkpoint.
     pub fn snapshot(&self) -> storage::Result<SnapshotSource> {
-        let source = SnapshotSource::new(self.engines.kv.view(), self.id)?;
+        let source = SnapshotSource::new(self.engines.kv.view(), self.id, RECORD_FORMAT)?;
         (!source.is_partial())
             .then_some(source)
             .ok_or(storage::Error::NoKeys)

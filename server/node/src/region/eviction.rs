@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use keyspace::dataset::{CacheStatus, Dataset, NodeLimits, Resource};
 use machine::{Eviction, Evictor};
-use storage::dataset::{CacheStatus, Dataset, NodeLimits, Resource};
 use storage::ids::LogIndex;
 use storage::level::SETTINGS;
 use storage::proto::remote::Excess;

@@ -25,14 +25,14 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use machine::Call;
 
+use keyspace::dataset::Dataset;
+use keyspace::skew::ClockSkew;
 use raftstore::clock::monotonic_ns;
-use storage::dataset::Dataset;
 use storage::ids::{DbIndex, LogIndex, Term};
 use storage::level::{self, Level};
 use storage::proto::command::Request;
 use storage::proto::remote::ReadIndex;
 use storage::proto::shard::Empty;
-use storage::skew::ClockSkew;
 use tokio::sync::SetOnce;
 use tokio::task::spawn_local;
 use tokio::time::timeout;

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use commands::budget::TOO_LARGE_TO_LOAD;
 
+use keyspace::dataset::{Dataset, Fetched, Headroom, KeyNeed, UnreadKey};
+use keyspace::types::Limits;
 use machine::clearing::Clearing;
 use machine::{Call, Machine, framing};
-use storage::dataset::{Dataset, Fetched, Headroom, KeyNeed, UnreadKey};
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
-use storage::types::Limits;
 
 use super::OnDisk;
 use super::replica::Replica;

@@ -1,5 +1,5 @@
 //! Runs a read of many elements on a read snapshot of its keys, on a thread of its own. Only its client waits for it. See
-//! [`storage::dataset::ReadSnapshot`].
+//! [`keyspace::dataset::ReadSnapshot`].
 //!
 //! A reply that is decoded from compressed data can be many times larger than that data. Such reads reserve their estimated memory, and
 //! share one `command-max-memory` across the node. A reservation ends when its reply is complete, so a slow client delays no other.
@@ -11,12 +11,12 @@ use bytes::{Bytes, BytesMut};
 use commands::cost::Cost;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::Group;
+use keyspace::dataset::{Dataset, NotedUses, ReadSnapshot, View};
+use keyspace::types::Kind;
 use machine::{Call, Machine, framing};
-use storage::dataset::{Dataset, NotedUses, ReadSnapshot, View};
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
 use storage::sum::SumShare;
-use storage::types::Kind;
 
 use super::obstacle::{BatchRun, Goal};
 use super::replica::Replica;

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use commands::search::growth;
+use keyspace::dataset::{Dataset, UnreadKey};
 use machine::{Call, Machine, Ran};
 use raftstore::{Error, HELD_TOO_LONG, LONGEST_WAIT_FOR_HOLD, Result};
-use storage::dataset::{Dataset, UnreadKey};
 use storage::level::SCRIPT_WORK;
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{Request, RequestHeader};

@@ -3,8 +3,8 @@
 //! A read that waits for the device would stop all clients of its I/O thread. It would also hold the shared lock, so a waiting writer would
 //! stop all other readers. After a prefetch, the command finds its record in a cache. The elements of large collections are not prefetched.
 
+use keyspace::dataset::ColdKeys;
 use machine::{Call, Machine, framing};
-use storage::dataset::ColdKeys;
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
 

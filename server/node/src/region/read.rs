@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use commands::budget::Budget;
+use keyspace::dataset::{Dataset, WARM_KEYS};
 use machine::{Call, framing, transaction};
 use prost::Message;
 use raftstore::clock::monotonic_ns;
 use raftstore::{Error, Result};
 use resp::Writer;
 use smallvec::SmallVec;
-use storage::dataset::{Dataset, WARM_KEYS};
 use storage::ids::LogIndex;
 use storage::proto::command::{RaftCmdResponse, Request, Transaction, WatchedKey};
 use transport::LinkRoom;

@@ -4,13 +4,13 @@ use base::acl::databases::DbCount;
 use base::notify::tracking::TrackingClient;
 use bytes::BytesMut;
 use commands::budget;
+use keyspace::dataset::{Dataset, Fetched, NotedUses, UnreadKey, View};
+use keyspace::skew::ClockSkew;
 use machine::{Call, Caller, LongReadPolicy, Ran, ReadEffects, WARM_FROM};
 use resp::{Protocol, Writer};
-use storage::dataset::{Dataset, Fetched, NotedUses, UnreadKey, View};
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
 use storage::random;
-use storage::skew::ClockSkew;
 
 use super::Region;
 

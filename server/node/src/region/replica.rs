@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use keyspace::types::Limits;
 use machine::Machine;
 use raftstore::Result;
 use storage::proto::command::{RaftCmdResponse, Request};
-use storage::types::Limits;
 use tokio::sync::{Mutex, Semaphore};
 
 use super::batch::BatchProperties;

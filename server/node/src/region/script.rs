@@ -16,9 +16,9 @@ use bytes::{Bytes, BytesMut};
 use commands::budget::Budget;
 use commands::script::NamedBy;
 use commands::spec::DataHandler;
+use keyspace::dataset::Dataset;
 use machine::{Call, LongRead, LongReadPolicy, Ran, transaction};
 use resp::Writer;
-use storage::dataset::Dataset;
 use storage::ids::LogIndex;
 use storage::proto::command::Request;
 

@@ -15,11 +15,11 @@ use commands::error::{CommandError, CommandResult};
 use commands::search::access::{Hold, LONG_SEARCH, Reading};
 use commands::search::contents::{self, Lag};
 use commands::search::{Command, Keys, Lexicon, find, timed_out};
+use keyspace::dataset::{Dataset, Resource, SearchIndex};
 use machine::{Call, framing};
 use parking_lot::RwLockReadGuard;
 use resp::Writer;
 use search::{Document, Error, Source, SynonymGroup, Words};
-use storage::dataset::{Dataset, Resource, SearchIndex};
 use storage::level::SEARCH_PAGES;
 use storage::proto::command::Request;
 

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use keyspace::dataset::Resident;
 use machine::Machine;
 use parking_lot::Mutex;
-use storage::dataset::Resident;
 use storage::ids::{LogIndex, RegionId, Slot, StoreId};
 use storage::peer_storage::bootstrap;
 use storage::proto::command::Request;

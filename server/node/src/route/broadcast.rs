@@ -12,13 +12,13 @@ use commands::error::CommandError;
 use commands::scan;
 use commands::spread::Cover;
 use futures_util::future::{join_all, try_join_all};
+use keyspace::dataset::{first_cursor, slot_of_cursor};
 use machine::Call;
 use resp::{Protocol, Writer};
-use storage::dataset::{first_cursor, slot_of, slot_of_cursor};
 use storage::ids::{RegionId, Slot};
 use storage::proto::shard::SlotRange;
 use storage::random;
-use storage::shard::{Owners, Slots};
+use storage::shard::{Owners, Slots, slot_of};
 
 use super::flush::{self, Flush};
 use super::sender::SlotRetry;

@@ -6,11 +6,10 @@ use commands::script::NamedBy;
 use commands::spec::DataHandler;
 use commands::spread::Join;
 use machine::{Call, Reach, framing};
-use storage::dataset::slot_of;
 use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::proto::command::Transaction;
-use storage::shard::Owners;
 use storage::shard::commit::COORDINATOR_SLOT;
+use storage::shard::{Owners, slot_of};
 
 use super::catalog;
 use super::sender::NodeView;

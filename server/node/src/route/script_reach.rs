@@ -9,7 +9,7 @@ use commands::spec::DataHandler;
 use machine::Call;
 use raftstore::clock::monotonic_ns;
 use siphasher::sip::SipHasher13;
-use storage::dataset::slot_of;
+use storage::shard::slot_of;
 
 use super::Regions;
 

@@ -231,7 +231,7 @@ impl Regions {
 
 #[cfg(test)]
 mod tests {
-    use storage::dataset::first_cursor;
+    use keyspace::dataset::first_cursor;
     use storage::ids::{SLOT_COUNT, Slot};
 
     use super::*;

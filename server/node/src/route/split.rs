@@ -25,13 +25,12 @@ use commands::spread::{Cover, Join};
 use machine::{Reach, framing};
 use resp::Writer;
 use smallvec::{SmallVec, smallvec};
-use storage::dataset::slot_of;
 use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::level::CROSS_REGION;
 use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::shard::SlotRange;
-use storage::shard::Owners;
 use storage::shard::commit::COORDINATOR_SLOT;
+use storage::shard::{Owners, slot_of};
 
 use super::routed_command::{self, RoutedCommand};
 use super::sender::{NodeView, SlotRetry};

@@ -4,10 +4,10 @@
 //! [`raftstore::cut`] makes and answers.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use keyspace::dataset::StoredUsers;
 use machine::framing;
 use prost::Message;
 use smallvec::SmallVec;
-use storage::dataset::StoredUsers;
 use storage::proto::command::{Origin, RaftCmdResponse, StoreSettings};
 use storage::proto::insight::Report;
 use storage::proto::store::Pause;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use keyspace::dataset::DatasetStats;
 use machine::{CommandFigures, error_code};
 use parking_lot::Mutex;
-use storage::dataset::DatasetStats;
 
 /// Errors of one command.
 #[derive(Debug, Default)]

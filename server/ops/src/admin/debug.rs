@@ -12,10 +12,10 @@ use commands::error::{CommandError, CommandResult};
 use commands::key::DEBUG as OF_DATA;
 use commands::number::parse_i64;
 use commands::spec::{DataCommand, DataHandler, Flags};
+use keyspace::skew::ClockSkew;
 use node::services::{AdminCall, AdminCommand};
 use resp::{Protocol, Writer};
-use storage::dataset::slot_of;
-use storage::skew::ClockSkew;
+use storage::shard::slot_of;
 
 use super::answer::{self, encode, try_encode};
 use super::settle::Whole;

@@ -22,10 +22,10 @@ use node::region::batch::CommandBatch;
 use node::route::watch;
 use node::services::{AdminCall, AdminCommand};
 use resp::{Frame, FrameDecoder};
-use storage::dataset::slot_of;
 use storage::ids::Slot;
 use storage::level::TRANSACTIONS;
 use storage::proto::command::Request;
+use storage::shard::slot_of;
 
 use super::STOPPING;
 use super::answer::encode;

@@ -18,13 +18,13 @@ use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::Flags;
+use keyspace::dataset::Dataset;
+use keyspace::rdb::Dialect;
+use keyspace::rdb::file::{self, FileError, SaveFacts, SavedFile};
 use node::services::saves::Saving;
 use node::services::{AdminCall, AdminCommand, Shared};
 use resp::Writer;
-use storage::dataset::Dataset;
 use storage::paced::PacedFile;
-use storage::rdb::Dialect;
-use storage::rdb::file::{self, FileError, SaveFacts, SavedFile};
 use tokio::sync::oneshot;
 
 use super::answer::{self, encode, now};

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use commands::error::{CommandError, CommandResult};
+use keyspace::dataset::Dataset;
 use node::region::failure::Failure;
 use node::route::Target;
 use node::services::Shared;
-use storage::dataset::Dataset;
 use storage::ids::{RegionId, SLOT_COUNT, Slot};
 use tokio::time::{Instant, sleep};
 

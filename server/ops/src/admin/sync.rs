@@ -13,12 +13,12 @@ use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
 use commands::spec::Flags;
+use keyspace::rdb::Dialect;
 use machine::backlog::{BacklogReader, RedisReplica};
 use node::services::link::primary;
 use node::services::{AdminCall, AdminCommand, Shared};
 use resp::Writer;
 use storage::proto::store::LinkState;
-use storage::rdb::Dialect;
 
 use super::answer::now;
 use super::save::{WholeSave, on_thread, prepare, refuse_if_sharded};

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use base::os::allocator;
 use base::os::beat;
 use base::os::system;
+use keyspace::dataset::Lookups;
 use node::client::closing;
 use node::services::{Shared, good_replicas};
-use storage::dataset::Lookups;
 
 use super::info::gather::sample_rates;
 

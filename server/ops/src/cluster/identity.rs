@@ -9,6 +9,7 @@ use base::os::folders;
 use base::os::logging::list;
 use base::os::tls::Tls;
 use bytes::Bytes;
+use keyspace::dataset::RECORD_FORMAT;
 use raftstore::boot;
 use sha2::{Digest, Sha256};
 use storage::engine::lsm::{LsmEngine, LsmOptions};
@@ -258,6 +259,7 @@ pub(crate) fn recover(settings: &Settings, engines: &Engines) -> anyhow::Result<
         log_cache_bytes: 0,
         snapshot_dir: snapshot_dir(&settings.dir),
         boot: boot::present(),
+        record_format: RECORD_FORMAT,
     };
     let ident = PeerStorage::any_ident(engines)?.context("the data directory is empty")?;
     for (id, record) in life::read(engines.raft.as_ref())? {

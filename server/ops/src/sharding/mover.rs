@@ -11,11 +11,11 @@
 
 use std::time::Duration;
 
+use keyspace::dataset::Export;
 use machine::Machine;
 use node::region::MoveProgress;
 use node::route::sender::LONGEST_HOLD;
 use prost::Message;
-use storage::dataset::Export;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Decision, Move, MoveChunk, ShardCommandResult};

@@ -27,7 +27,7 @@ impl MovePace {
         (self.checks_left > 0).then(|| self.records.try_into().unwrap_or(u32::MAX))
     }
 
-    /// Records [`storage::dataset::Dataset::uses`], between two shard commands.
+    /// Records [`keyspace::dataset::Dataset::uses`], between two shard commands.
     pub(super) fn note(&mut self, uses: u64, now_ns: u64) {
         let last_check = self.last_check.replace((uses, now_ns));
         let (new_uses, elapsed_ns) = last_check.map_or((uses.min(1), 0), |(before, then_ns)| {

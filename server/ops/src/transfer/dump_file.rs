@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use base::config::Settings;
-use storage::rdb::file::FileHead;
+use keyspace::rdb::file::FileHead;
 
 /// The longest chain of symbolic links that is followed.
 const MAX_LINKS: usize = 40;

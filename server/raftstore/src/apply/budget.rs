@@ -6,9 +6,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
+use keyspace::dataset::{Dataset, StoreMemory};
 use machine::Machine;
 use parking_lot::Mutex;
-use storage::dataset::{Dataset, StoreMemory};
 use storage::engine::reserve::Reserve;
 use storage::sum::{Sum, SumShare};
 

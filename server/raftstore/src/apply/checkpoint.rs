@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use base::insight::{Insight, LatencyEvent};
 use base::os::allocator;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
-use storage::dataset::{Checkpoint, Cleanup, Garbage};
+use keyspace::dataset::{Checkpoint, Cleanup, Garbage};
 use storage::engine::{DeadPart, Engines};
 
 use crate::apply::ApplyMessage;

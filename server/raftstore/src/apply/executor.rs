@@ -204,10 +204,10 @@ impl Executor {
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
+    use keyspace::dataset::{Dataset, DatasetOptions};
     use parking_lot::RwLock;
     use prost::Message as _;
     use raft::eraftpb::Entry;
-    use storage::dataset::{Dataset, DatasetOptions};
     use storage::engine::memory::MemoryEngine;
     use storage::ids::{FIRST_REGION, LogIndex};
     use storage::proto::command::{RaftCmdRequest, Request};

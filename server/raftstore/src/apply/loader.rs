@@ -2,8 +2,8 @@
 
 use std::thread::JoinHandle;
 
+use keyspace::dataset::CollectionLoad;
 use machine::Machine;
-use storage::dataset::CollectionLoad;
 
 use crate::store::spawn;
 

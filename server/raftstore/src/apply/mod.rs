@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 use base::os::cpu::process_cpu;
 use base::os::{allocator, beat};
 use crossbeam_channel::Sender;
+use keyspace::dataset::{CheckpointDone, CleanupDone, Dataset, Garbage, Resource};
 use machine::{FULL_BYTES, Machine};
 use parking_lot::RwLock;
-use storage::dataset::{CheckpointDone, CleanupDone, Dataset, Garbage, Resource};
 use storage::engine::DeadPart;
 use storage::ids::LogIndex;
 use storage::sum::SumShare;
@@ -571,8 +571,8 @@ impl ApplyWorker {
 mod tests {
     use bytes::BytesMut;
     use crossbeam_channel::{Receiver, bounded, unbounded};
+    use keyspace::dataset::DatasetOptions;
     use prost::Message as _;
-    use storage::dataset::DatasetOptions;
     use storage::engine::memory::MemoryEngine;
     use storage::engine::reserve::Reserve;
     use storage::ids::{FIRST_REGION, Term};

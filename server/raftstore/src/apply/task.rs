@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use keyspace::dataset::{Checked, Dataset};
 use machine::Machine;
 use raft::eraftpb::Entry;
-use storage::dataset::{Checked, Dataset};
 use storage::ids::{LogIndex, Term};
 use storage::level::Level;
 use storage::peer_storage::is_stub;

@@ -1,6 +1,6 @@
 //! Checks that the replicas agree. The leader periodically has all replicas digest a part of the data, and compares the digests.
 //!
-//! A check is a log entry, so every replica runs it on the same state ([`storage::dataset::Dataset::check`]). Members report their digests
+//! A check is a log entry, so every replica runs it on the same state ([`keyspace::dataset::Dataset::check`]). Members report their digests
 //! in heartbeat responses. If a digest is missing or differs, the next check carries the digest of a majority of the voters. A replica with
 //! a different digest then stops. The leader does not decide alone, because it may be the faulty replica. Learners do not count towards the
 //! majority, but they are checked before they become voters.
@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use base::os::logging::list;
-use storage::dataset::CheckCursor;
+use keyspace::dataset::CheckCursor;
 use storage::ids::{LogIndex, PeerId};
 use storage::proto::command::StateCheck;
 

@@ -20,10 +20,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use keyspace::dataset::Checked;
 use machine::{Machine, Waits};
 use raft::eraftpb::MessageType;
 use raft::{Progress, RawNode, StateRole};
-use storage::dataset::Checked;
 use storage::engine::Durability;
 use storage::ids::{FIRST_REGION, LogIndex, PeerId, StoreId, Term};
 use storage::peer_storage::PeerStorage;

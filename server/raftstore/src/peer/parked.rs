@@ -14,13 +14,12 @@ use std::time::Duration;
 
 use base::insight::Insight;
 use machine::Machine;
-use storage::dataset::slot_of;
 use storage::ids::LogIndex;
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{ExpiredKey, Request};
 use storage::proto::shard::BatchPart;
-use storage::shard::Slots;
 use storage::shard::commit::{CommitState, HeldSlots, step_of};
+use storage::shard::{Slots, slot_of};
 use tokio::sync::watch;
 
 use crate::error::Error;

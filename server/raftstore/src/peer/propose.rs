@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use keyspace::skew::ClockSkew;
 use machine::waits::Pop;
 use machine::{Outcome, Waits, framing, unix_time};
 use prost::Message;
@@ -16,7 +17,6 @@ use storage::proto::command::{
 use storage::proto::store as pb;
 use storage::shard::commit::step_of;
 use storage::shard::must_be_synced;
-use storage::skew::ClockSkew;
 
 use crate::apply::Callback;
 use crate::config::MAX_ENTRY_BYTES;

@@ -5,8 +5,8 @@
 
 use std::time::{Duration, Instant};
 
+use keyspace::dataset::Dataset;
 use parking_lot::{RwLock, RwLockReadGuard};
-use storage::dataset::Dataset;
 use storage::ids::LogIndex;
 use storage::proto::command::ExpiredKey;
 

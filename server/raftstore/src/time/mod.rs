@@ -10,7 +10,7 @@
 //! | behind | runs 0.1% slower until the wall clock has caught up |
 //!
 //! It never goes back, so expired keys do not return. It never stops, so a ten-second lock lasts ten seconds. Its *skew* is how far it is
-//! ahead of the wall clock. Expiry times that clients give in Unix time are shifted by the skew ([`storage::skew`]).
+//! ahead of the wall clock. Expiry times that clients give in Unix time are shifted by the skew ([`keyspace::skew`]).
 //!
 //! A thread may stall after it has read the clocks, while others go on. So time advances only from a value that was true *at* a reading.
 //! Advancing a newer value from an older reading would count the stall twice, and keys would expire early.
@@ -24,8 +24,8 @@ pub(crate) mod expiry;
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
+use keyspace::skew::{ClockSkew, SLOWER_BY};
 use parking_lot::Mutex;
-use storage::skew::{ClockSkew, SLOWER_BY};
 
 use crate::time::clock::{Now, wall_ms};
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use base::acl::{ChannelsDefault, CommandDirectory, Users};
 use bytes::{Bytes, BytesMut};
+use keyspace::dataset::{Dataset, DatasetOptions, Registered, SearchIndex, Txn};
 use machine::{Machine, framing};
 use node::region::batch::needs_level;
 use parking_lot::RwLock;
 use prost::Message;
-use storage::dataset::{Dataset, DatasetOptions, Registered, SearchIndex, Txn};
 use storage::engine::Reader;
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, Term};
@@ -265,7 +265,7 @@ fn a_region_follows_removals_at_both_levels() {
         root.edit_users(|it| set_user(it, "user00002", b"on"));
         let update = region.follow(&root);
         // Version 0.12.0 reads only whole tables and all definitions.
-        let users = storage::dataset::StoredUsers::decode(&update.users).unwrap();
+        let users = keyspace::dataset::StoredUsers::decode(&update.users).unwrap();
         assert_eq!(users.base().is_some(), level == BOUNDED_CATALOG);
         assert_eq!(update.keeps_other_indexes, level == BOUNDED_CATALOG);
         region.expect(&["FCALL", "library00001", "0"], "-ERR Function not found");
@@ -375,7 +375,7 @@ fn libraries_are_limited_from_the_level_on_and_larger_data_opens() {
     let small = library("c", "c");
     root.expect(&["FUNCTION", "LOAD", &small], "-ERR too many functions");
     let restore = |policy: &[u8]| {
-        let payload = storage::rdb::dump_functions([small.as_bytes()].into_iter());
+        let payload = keyspace::rdb::dump_functions([small.as_bytes()].into_iter());
         root.run_bytes(&[b"FUNCTION", b"RESTORE", &payload, policy])
     };
     assert!(restore(b"APPEND").starts_with("-ERR too many functions"));
@@ -417,7 +417,7 @@ fn a_library_whose_name_is_longer_than_a_key_is_saved() {
 fn a_library_that_older_nodes_cannot_save_waits_for_the_level() {
     for (bytes, waits) in [(65_523, false), (65_524, true)] {
         let source = library(&"n".repeat(bytes), "f");
-        let payload = storage::rdb::dump_functions([source.as_bytes()].into_iter());
+        let payload = keyspace::rdb::dump_functions([source.as_bytes()].into_iter());
         let load = needs_level(&[b"FUNCTION", b"LOAD", b"REPLACE", source.as_bytes()]);
         let restore = needs_level(&[b"FUNCTION", b"RESTORE", &payload, b"FLUSH"]);
         assert_eq!([load > BELOW, restore > BELOW], [waits; 2], "{bytes}");

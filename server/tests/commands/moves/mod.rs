@@ -9,17 +9,16 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::BytesMut;
+use keyspace::types::Kind;
 use machine::{Call, Reach, framing};
 use node::route::shard_request;
 use ops::sharding::mover::Mover;
 use prost::Message;
-use storage::dataset::slot_of;
 use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::proto::command::{DeleteExpired, Request};
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Move, MovedKey, ShardCommandResult, SlotRange};
-use storage::shard::Slots;
-use storage::types::Kind;
+use storage::shard::{Slots, slot_of};
 
 use super::load::{self, Load, TAGS, comparable, entry, seeds};
 use super::random::{Arguments, text};

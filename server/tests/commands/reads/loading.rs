@@ -1,9 +1,9 @@
 //! A value of any type that fits into memory is loaded: after a start, and when it is in use. It then reads no more records.
 
+use keyspace::dataset::NodeLimits;
+use keyspace::types::Kind;
 use machine::Call;
-use storage::dataset::NodeLimits;
 use storage::ids::{DbIndex, FIRST_REGION};
-use storage::types::Kind;
 
 use super::{NOW_MS, entry_of};
 use crate::commands::replica::Replica;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
 use bytes::BytesMut;
+use keyspace::dataset::{Dataset, DatasetOptions, FlushedRecords, RECORD_FORMAT};
 use machine::{Machine, framing};
 use parking_lot::RwLock;
 use prost::Message as _;
 use raft::eraftpb::EntryType;
 use resp::{Frame, FrameDecoder};
-use storage::dataset::{Dataset, DatasetOptions, FlushedRecords};
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::{Durability, Engines};
 use storage::ids::{FIRST_REGION, LogIndex, Term};
@@ -50,6 +50,7 @@ impl Store {
             snapshot_dir: dir.join("snapshots"),
             // Whatever it was before.
             boot: Boot::UNKNOWN,
+            record_format: RECORD_FORMAT,
         };
         let storage = PeerStorage::open(engines.clone(), FIRST_REGION, options)?;
         let options = DatasetOptions {

@@ -7,9 +7,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use keyspace::dataset::{CACHE_SETTING, Dataset, EvictionPolicy, NodeLimits, Resource};
 use machine::{Eviction, Evictor, Machine};
 use resp::Frame;
-use storage::dataset::{CACHE_SETTING, Dataset, EvictionPolicy, NodeLimits, Resource};
 use storage::ids::{DbIndex, FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::{Request, SettingChange};
 

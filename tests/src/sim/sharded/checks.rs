@@ -7,13 +7,12 @@ use machine::Machine;
 use prost::Message;
 use raftstore::Members;
 use raftstore::cut::Cutting;
-use storage::dataset::slot_of;
 use storage::ids::{LogIndex, RegionId, Slot, StoreId};
 use storage::proto::command::RaftCmdRequest;
 use storage::proto::command::commit_step::Step;
 use storage::proto::shard::shard_command::Action;
-use storage::shard::Shard;
 use storage::shard::commit::step_of;
+use storage::shard::{Shard, slot_of};
 
 use super::clients::request_of;
 use super::scene::Scene;

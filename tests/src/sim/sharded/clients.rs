@@ -5,15 +5,16 @@ use std::rc::Rc;
 
 use base::session::Reads;
 use bytes::BytesMut;
+use keyspace::dataset::Watch;
 use machine::framing;
 use node::region::batch::CommandBatch;
 use node::region::failure;
 use node::route::sender::{Destination, Purpose, Route};
 use prost::Message;
 use resp::{Frame, FrameDecoder};
-use storage::dataset::{Watch, slot_of};
 use storage::ids::LogIndex;
 use storage::proto::command::{Request, Transaction, WatchedKey};
+use storage::shard::slot_of;
 
 use super::store::Store;
 use crate::sim::accounts::{ACCOUNTS, account};

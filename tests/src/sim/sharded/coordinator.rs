@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use keyspace::dataset::Participants;
 use machine::Machine;
 use node::region::batch::response_of;
 use node::region::failure::AGAIN;
@@ -11,7 +12,6 @@ use node::route::RouteResult;
 use node::route::coordinator::{CoordinatorNode, read_held};
 use node::route::sender::{NodeView, Route};
 use prost::Message;
-use storage::dataset::Participants;
 use storage::ids::{DbIndex, LogIndex, RegionId, Term};
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{Request, RequestHeader, StepResult};

@@ -15,7 +15,7 @@ use node::region::batch::CommandBatch;
 use node::region::failure::Failure;
 use node::route::sender::{Destination, Purpose};
 use resp::{Frame, FrameDecoder};
-use storage::dataset::slot_of;
+use storage::shard::slot_of;
 
 use super::clients::{outcome_of, request_of};
 use super::serve::read;

@@ -3,11 +3,11 @@
 use std::rc::Rc;
 
 use ops::sharding::placement::{NodeHealth, NodeInfo};
-use storage::dataset::slot_of;
 use storage::ids::{FIRST_REGION, RegionId, StoreId, Term};
 use storage::proto::command::Request;
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Map, MoveReplica, Placement};
+use storage::shard::slot_of;
 
 use super::scene::Scene;
 use super::store::Store;

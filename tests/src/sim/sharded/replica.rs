@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use keyspace::types::Limits;
 use machine::Machine;
 use node::region::obstacle::Obstacle;
 use node::region::replica::{Replica, Turns};
@@ -11,7 +12,6 @@ use node::region::{CommandReader, OnDisk};
 use raftstore::Result;
 use storage::ids::{DbIndex, RegionId};
 use storage::proto::command::{RaftCmdResponse, Request};
-use storage::types::Limits;
 
 use super::scene::Scene;
 use super::store::Store;

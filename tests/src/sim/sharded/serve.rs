@@ -4,6 +4,8 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 use commands::waiting::Ready;
+use keyspace::dataset::Dataset;
+use keyspace::skew::ClockSkew;
 use machine::waits::{self, Pop, Waited};
 use machine::{Call, Machine, ReadEffects, framing};
 use node::region::batch::{CommandBatch, response_of};
@@ -12,10 +14,8 @@ use node::region::replica::Replica;
 use node::region::{ReadProof, WaitTimes, header_of};
 use raftstore::{Error, Proposal};
 use resp::{Protocol, Writer};
-use storage::dataset::Dataset;
 use storage::ids::{DbIndex, RegionId};
 use storage::proto::command::{RaftCmdResponse, Request, Waiting};
-use storage::skew::ClockSkew;
 use tokio::sync::oneshot;
 
 use super::replica::SimReplica;

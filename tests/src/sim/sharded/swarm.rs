@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use storage::dataset::{EvictionPolicy, Resource};
+use keyspace::dataset::{EvictionPolicy, Resource};
 use storage::engine::Durability;
 use storage::ids::{FIRST_REGION, SLOT_COUNT, StoreId};
 use storage::level::{self, Level};

@@ -28,7 +28,7 @@ pub(super) fn named(word: &str) -> Option<Vec<u8>> {
     };
     let mut payload = value.concat();
     payload.extend(11_u16.to_le_bytes());
-    payload.extend(storage::rdb::checksum(&payload).to_le_bytes());
+    payload.extend(keyspace::rdb::checksum(&payload).to_le_bytes());
     Some(payload)
 }
 

@@ -1,6 +1,6 @@
 //! A sharded cluster copies a Redis Cluster, and takes over.
 
-use storage::dataset::slot_of;
+use storage::shard::slot_of;
 use tests::process::{Client, Cluster, until};
 
 use super::primary::{Primary, rdb_string};

@@ -5,8 +5,8 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use keyspace::rdb::dump_functions;
 use parking_lot::{Mutex, MutexGuard};
-use storage::rdb::dump_functions;
 use tests::process::until;
 
 const STREAM_ID: &str = "0123456789012345678901234567890123456789";

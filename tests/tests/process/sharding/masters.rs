@@ -303,7 +303,7 @@ fn clusterscan_goes_on_at_any_node_and_keysizes_counts_each_key_once() {
     };
     assert_eq!(scan_all(&["COUNT", "7"]), Vec::from_iter(keys.clone()));
     assert_eq!(scan_all(&["TYPE", "list"]), [""; 0]);
-    let slot_of = |key: &String| storage::dataset::slot_of(key.as_bytes()).get();
+    let slot_of = |key: &String| storage::shard::slot_of(key.as_bytes()).get();
     let slot = slot_of(keys.first().expect("a key"));
     let in_slot = Vec::from_iter(keys.iter().filter(|key| slot_of(key) == slot).cloned());
     assert_eq!(scan_all(&["SLOT", &slot.to_string()]), in_slot);

@@ -2,9 +2,8 @@
 
 use indexmap::IndexMap;
 use smallvec::SmallVec;
-use storage::dataset::slot_of;
 use storage::random;
-use storage::shard::Slots;
+use storage::shard::{Slots, slot_of};
 
 /// Ids of clients; nearly always one.
 pub type ClientIds = SmallVec<[u64; 1]>;

@@ -34,9 +34,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, ThreadId};
 
+use keyspace::dataset::{Changed, Dataset};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
-use storage::dataset::{Changed, Dataset};
 use storage::shard::Slots;
 
 use crate::config::Settings;

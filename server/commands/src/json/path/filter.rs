@@ -3,8 +3,8 @@
 
 use std::cmp::Ordering;
 
+use keyspace::types::json::{Json, Number, Shape};
 use smallvec::{SmallVec, smallvec};
-use storage::types::json::{Json, Number, Shape};
 
 use super::select::Walk;
 use super::{Filter, Operator, Term};

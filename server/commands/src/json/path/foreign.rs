@@ -1,6 +1,6 @@
 //! Paths whose matches on another server are [`uncertain`].
 
-use storage::types::json::Json;
+use keyspace::types::json::Json;
 
 use super::{Child, Filter, Operator, Path, Step, Term, Ways, children_on};
 use crate::error::CommandResult;

@@ -22,8 +22,8 @@ mod ways;
 
 use std::borrow::Cow;
 
+use keyspace::types::json::JsonValue;
 use smallvec::SmallVec;
-use storage::types::json::JsonValue;
 
 pub(super) use self::select::{STEPS_PER_BYTE, budget, clamp, too_much_work};
 pub(super) use self::ways::{Child, NamedWay, Way, Ways, children_on, common_len};

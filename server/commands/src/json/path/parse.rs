@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use storage::types::json::{JsonValue, Number, Shape};
+use keyspace::types::json::{JsonValue, Number, Shape};
 
 use super::{Filter, Operator, Path, Step, Steps, Term, is_legacy};
 use crate::error::{CommandError, CommandResult};

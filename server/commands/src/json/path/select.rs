@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
+use keyspace::types::json::{Json, PAGE_MAX_BYTES, Shape};
 use smallvec::SmallVec;
-use storage::types::json::{Json, PAGE_MAX_BYTES, Shape};
 
 use super::pattern::Pattern;
 use super::{Filter, Path, Step, Ways};

@@ -1,7 +1,7 @@
+use keyspace::types::json::{self, JsonValue};
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
 use proptest::sample::select;
-use storage::types::json::{self, JsonValue};
 
 use super::*;
 use crate::error::CommandResult;

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
+use keyspace::types::json::{Json, Shape};
 use smallvec::SmallVec;
-use storage::types::json::{Json, Shape};
 
 use crate::error::CommandResult;
 use crate::json::meter::Meter;

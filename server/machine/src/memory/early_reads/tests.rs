@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use keyspace::dataset::DatasetOptions;
 use parking_lot::RwLock;
-use storage::dataset::DatasetOptions;
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{FIRST_REGION, LogIndex, Term};
 use storage::proto::command::RequestHeader;

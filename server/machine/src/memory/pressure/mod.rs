@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use keyspace::dataset::{Dataset, Resource};
 use parking_lot::{Mutex, MutexGuard};
-use storage::dataset::{Dataset, Resource};
 use storage::ids::LogIndex;
 use tokio::sync::{Notify, watch};
 

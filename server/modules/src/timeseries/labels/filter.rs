@@ -2,7 +2,7 @@
 
 use commands::budget::Budget;
 use commands::error::CommandResult;
-use storage::dataset::View;
+use keyspace::dataset::View;
 
 use crate::timeseries::store::Labels;
 use crate::timeseries::words::{check, need};

@@ -26,8 +26,9 @@ use commands::docs::Doc;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::DataCommand;
 use commands::spread::KeyQuery;
+use keyspace::dataset::View;
 use resp::Writer;
-use storage::dataset::{View, slot_of};
+use storage::shard::slot_of;
 
 use self::answer::{Answer, TIME_BYTES};
 use self::options::{Query, Wanted};

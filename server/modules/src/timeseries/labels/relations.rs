@@ -1,8 +1,8 @@
 //! The labels and rules of a series, for the index and for commands on keys of any type.
 
+use keyspace::types::paged::PagesMut;
+use keyspace::types::relations::Relations;
 use prost::Message;
-use storage::types::paged::PagesMut;
-use storage::types::relations::Relations;
 
 use crate::timeseries::store::{
     Labels, Links, MAX_SECTION_BYTES, SeriesMut, label_bytes, links_of,

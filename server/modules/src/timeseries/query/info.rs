@@ -4,8 +4,8 @@ use commands::args::Args;
 use commands::budget::Budget;
 use commands::context::ReadContext;
 use commands::error::CommandResult;
+use keyspace::dataset::View;
 use resp::Writer;
-use storage::dataset::View;
 
 use super::reply;
 use crate::timeseries::store::{Links, Series};

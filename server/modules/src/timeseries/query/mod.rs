@@ -10,8 +10,8 @@ use commands::args::Args;
 use commands::budget::Budget;
 use commands::context::ReadContext;
 use commands::error::CommandResult;
+use keyspace::dataset::View;
 use resp::Writer;
-use storage::dataset::View;
 
 use self::options::Range;
 use self::rows::Rows;

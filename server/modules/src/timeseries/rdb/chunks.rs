@@ -6,8 +6,8 @@
 //! | uncompressed | the first time, the count, the size, a string of times and values |
 //! | compressed | the size, the count, the used bits, the first value and time, the state of [`Gorilla`], a string of the other samples |
 
+use keyspace::types::codec::module::{ModuleReader, Writer};
 use storage::Result;
-use storage::types::codec::module::{ModuleReader, Writer};
 
 use crate::timeseries::store::bits::{BitReader, BitWriter, Gorilla};
 use crate::timeseries::store::{CHUNK_SAMPLES, Header, Samples, SeriesMut};

@@ -7,11 +7,11 @@ use commands::budget;
 use commands::context::WriteContext;
 use commands::effects::{Effects, Write};
 use commands::error::CommandResult;
+use keyspace::dataset::{Txn, View};
+use keyspace::rdb;
+use keyspace::types::codec::module::ModuleReader;
+use keyspace::types::paged::{CommandSink, Paged, Pages};
 use resp::Writer;
-use storage::dataset::{Txn, View};
-use storage::rdb;
-use storage::types::codec::module::ModuleReader;
-use storage::types::paged::{CommandSink, Paged, Pages};
 
 use super::{NEWEST, read, write_part};
 use crate::timeseries::store::{Series, SeriesMut};

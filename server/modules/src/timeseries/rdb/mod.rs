@@ -14,11 +14,11 @@ mod chunks;
 pub(super) mod import;
 mod rules;
 
+use keyspace::types::ModuleType;
+use keyspace::types::codec::module::{ModuleReader, Writer};
+use keyspace::types::codec::{COMMON, Sink};
+use keyspace::types::paged::{Format, Pages, PagesMut};
 use storage::Result;
-use storage::types::ModuleType;
-use storage::types::codec::module::{ModuleReader, Writer};
-use storage::types::codec::{COMMON, Sink};
-use storage::types::paged::{Format, Pages, PagesMut};
 
 use super::labels::relations::RELATIONS;
 use super::store::{Header, Labels, Links, MAX_SECTION_BYTES, Samples, Series, SeriesMut};

@@ -10,7 +10,7 @@
 //! | deviations, variances | the sum, the sum of squares, the count |
 //! | TWA | the area, the last sample, the ends of the bucket and of the area, whether no line enters, the count, 0 |
 
-use storage::types::codec::module::{ModuleReader, Writer};
+use keyspace::types::codec::module::{ModuleReader, Writer};
 
 use super::{since, time};
 use crate::timeseries::aggregate::{Accumulator, Aggregator as A};

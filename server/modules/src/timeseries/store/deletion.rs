@@ -1,6 +1,6 @@
 //! Finds what the deletion of a range removes, in one pass over its chunks. No sample is decoded.
 
-use storage::types::paged::PageRun;
+use keyspace::types::paged::PageRun;
 
 use super::chunk::HEAD_BYTES;
 use super::{Head, Series};

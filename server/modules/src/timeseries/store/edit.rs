@@ -1,7 +1,7 @@
 //! Changes the samples of one series. Rules and policies are the caller's matter.
 
+use keyspace::types::paged::PagesMut;
 use prost::Message;
-use storage::types::paged::PagesMut;
 use storage::{Error, Result};
 
 use super::chunk::{self, HEAD_BYTES};

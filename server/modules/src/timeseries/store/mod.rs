@@ -19,9 +19,9 @@ mod deletion;
 mod edit;
 mod samples;
 
+use keyspace::types::paged::Pages;
+use keyspace::types::series;
 use prost::Message;
-use storage::types::paged::Pages;
-use storage::types::series;
 use storage::{Error, Result};
 
 pub(crate) use self::chunk::Head;

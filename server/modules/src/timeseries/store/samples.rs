@@ -1,7 +1,7 @@
 //! Reads samples, one chunk at a time.
 
+use keyspace::types::paged::{Page, PageIter};
 use storage::Result;
-use storage::types::paged::{Page, PageIter};
 
 use super::{Head, Series, chunk};
 use crate::timeseries::{MAX_TIME, Sample};

@@ -4,8 +4,8 @@ use commands::args::Args;
 use commands::context::WriteContext;
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
+use keyspace::dataset::{Txn, View};
 use resp::Writer;
-use storage::dataset::{Txn, View};
 
 use super::create;
 use super::demand::Demand;

@@ -3,10 +3,10 @@
 use commands::budget;
 use commands::context::WriteContext;
 use commands::error::CommandResult;
+use keyspace::dataset::Txn;
+use keyspace::types::series::{CHUNK_BYTES, DefaultRule};
 use prost::Message;
-use storage::dataset::Txn;
 use storage::proto::command::SeriesDefaults;
-use storage::types::series::{CHUNK_BYTES, DefaultRule};
 
 use super::effects;
 use super::options::{Options, Policy};

@@ -2,7 +2,7 @@
 
 use commands::budget::{self, Budget};
 use commands::error::CommandResult;
-use storage::dataset::{Txn, View};
+use keyspace::dataset::{Txn, View};
 
 use super::add::{increment_time, parse_time};
 use crate::timeseries::aggregate::Aggregator;

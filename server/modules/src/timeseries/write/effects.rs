@@ -1,9 +1,10 @@
 //! New series and samples for Redis replicas, which have another clock and their own directives.
 
 use commands::effects::{Effects, Write};
+use keyspace::dataset::Txn;
+use keyspace::rdb;
 use resp::Frame;
-use storage::dataset::Txn;
-use storage::{Result, rdb};
+use storage::Result;
 
 use super::options::Policy;
 use crate::timeseries::links::inspect;

@@ -9,9 +9,9 @@ pub(super) mod options;
 use commands::args::Args;
 use commands::context::WriteContext;
 use commands::error::CommandResult;
+use keyspace::dataset::Txn;
 use prost::Message;
 use resp::Writer;
-use storage::dataset::Txn;
 
 use self::demand::Demand;
 use self::options::Options;

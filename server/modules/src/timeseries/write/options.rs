@@ -1,9 +1,9 @@
 //! The options with which a series is created or altered.
 
 use commands::error::{CommandError, CommandResult};
-use storage::dataset::Txn;
+use keyspace::dataset::Txn;
+use keyspace::types::series::DUPLICATE_POLICIES;
 use storage::proto::command::SeriesDefaults;
-use storage::types::series::DUPLICATE_POLICIES;
 
 use crate::timeseries::store::{Header, Labels, MAX_SECTION_BYTES};
 use crate::timeseries::words::{Words, arity, check, need};

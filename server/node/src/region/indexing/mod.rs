@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 
 use commands::search::access::Access;
 use commands::search::contents::{self, Lag};
+use keyspace::dataset::{Dataset, IndexRoom, Resource, SearchIndex};
 use parking_lot::{Mutex, RwLockReadGuard, RwLockWriteGuard};
-use storage::dataset::{Dataset, IndexRoom, Resource, SearchIndex};
 use storage::ids::DbIndex;
 use storage::sum::SumShare;
 use tokio::time::{sleep, timeout};

@@ -16,9 +16,9 @@ use std::sync::{Arc, LazyLock, Weak};
 use std::time::{Duration, Instant};
 
 use commands::search::growth;
+use keyspace::dataset::{Dataset, IndexRoom, Resource};
 use machine::{Call, framing, transaction};
 use raftstore::{Error, Result};
-use storage::dataset::{Dataset, IndexRoom, Resource};
 use storage::ids::DbIndex;
 use storage::proto::command::{Request, Transaction};
 use storage::sum::SumShare;

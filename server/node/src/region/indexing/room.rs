@@ -9,13 +9,14 @@ use std::time::{Duration, Instant};
 use commands::args::is_one_of;
 use commands::search::{contents, growth};
 use commands::spec::Flags;
+use keyspace::dataset::{Dataset, IndexRoom, Resource, SearchIndex, Victim};
+use keyspace::rdb;
+use keyspace::types::relations::Relations;
 use machine::{Call, transaction};
 use raftstore::{Error, Result};
-use storage::dataset::{Dataset, IndexRoom, Resource, SearchIndex, Victim, slot_of};
 use storage::ids::DbIndex;
 use storage::proto::command::{Lack, Request, SeriesDefaults};
-use storage::rdb;
-use storage::types::relations::Relations;
+use storage::shard::slot_of;
 use tokio::time::sleep;
 
 use super::{LOCK_TIMEOUT, PAUSE, ROUND};

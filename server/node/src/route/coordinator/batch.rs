@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use futures_util::future::join_all;
+use keyspace::dataset::{HeldSource, PageCache};
 use machine::{Machine, PrivateOutcome, RunEffects};
 use resp::Writer;
-use storage::dataset::{HeldSource, PageCache, slot_of};
 use storage::ids::{LogIndex, RegionId, Slot, Term};
 use storage::level::{CROSS_REGION, Level};
 use storage::proto::command::commit_step::Step;
@@ -21,7 +21,7 @@ use storage::proto::command::{
 use storage::proto::remote::{HeldQueries, HeldQuery};
 use storage::proto::shard::{BatchPart, ChangeSet, SlotRange};
 use storage::shard::commit::{COORDINATOR_SLOT, are_of_one_generation};
-use storage::shard::{Owners, Slots};
+use storage::shard::{Owners, Slots, slot_of};
 
 use super::member::{Member, try_later};
 use super::node::{CoordinatorNode, result_of, step_request};

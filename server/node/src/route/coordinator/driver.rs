@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use base::session::Reads;
 use futures_util::future::join_all;
+use keyspace::dataset::Participants;
 use machine::Machine;
-use storage::dataset::Participants;
 use storage::ids::{DbIndex, LogIndex, RegionId, Term};
 use storage::proto::command::Request;
 use storage::proto::remote::{HeldPage, HeldPages, HeldQueries, HeldQuery};

@@ -1,11 +1,12 @@
 //! A request that waits for a batch, or is in one, and the slots that it needs.
 
 use bytes::Bytes;
+use keyspace::dataset::Missing;
 use machine::{Call, Reach, framing, transaction};
 use parking_lot::Mutex;
-use storage::dataset::{Missing, slot_of};
 use storage::ids::{RegionId, Slot};
 use storage::proto::command::{Lack, RaftCmdResponse, Request};
+use storage::shard::slot_of;
 
 use crate::region::batch::CommandBatch;
 use crate::region::header_of;

@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use machine::Machine;
-use storage::dataset::slot_of;
 use storage::ids::RegionId;
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{Commit, Request};
 use storage::proto::shard::{BatchPart, ChangeSet, SlotRange};
 use storage::shard::commit::{COORDINATOR_SLOT, CommitState};
+use storage::shard::slot_of;
 
 use super::Coordinator;
 use super::node::{CoordinatorNode, result_of, step_request};

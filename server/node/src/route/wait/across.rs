@@ -17,9 +17,9 @@ use futures_util::{FutureExt, StreamExt};
 use machine::waits::is_nothing;
 use machine::{Call, framing};
 use raftstore::clock::monotonic_ns;
-use storage::dataset::slot_of;
 use storage::ids::Slot;
 use storage::proto::command::Request;
+use storage::shard::slot_of;
 use tokio::sync::watch;
 use tokio::task::spawn_local;
 

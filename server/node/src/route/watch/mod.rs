@@ -1,4 +1,4 @@
-//! WATCH, and transactions that depend on watched keys. `storage::dataset::watch` explains how changes are noted.
+//! WATCH, and transactions that depend on watched keys. `keyspace::dataset::watch` explains how changes are noted.
 //!
 //! The client's node knows exactly whether a watched key has changed, up to the entry that it has executed. For later entries the replicas
 //! have a short list of changes. If a large write overflows that list, they execute nothing and answer null. So the client gets a null only
@@ -23,12 +23,13 @@ use std::time::Duration;
 use base::session::{Reads, RegionWatch, SessionWatch};
 use bytes::Bytes;
 use futures_util::future::join_all;
+use keyspace::dataset::{self, Dataset};
 use machine::CROSS_SLOT;
 use prost::Message;
-use storage::dataset::{self, Dataset, slot_of};
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, RegionId};
 use storage::proto::command::{RaftCmdResponse, Request, Transaction, WatchedKey};
 use storage::proto::shard::SlotRange;
+use storage::shard::slot_of;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::driver::Sender;

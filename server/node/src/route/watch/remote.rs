@@ -12,8 +12,8 @@
 use std::collections::BTreeMap;
 
 use base::session::RemoteWatch;
+use keyspace::dataset;
 use parking_lot::Mutex;
-use storage::dataset;
 use storage::ids::{LogIndex, StoreId};
 use storage::proto::command::Transaction;
 use storage::proto::remote::{RemoteWatchRequest, WatchState};

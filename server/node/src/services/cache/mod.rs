@@ -1,7 +1,7 @@
 //! Whether the cluster is a cache, and the task that evicts its keys ([`crate::region::eviction`]).
 //!
 //! A store's data is evicted only if the operator agrees. The log records whether the cluster is a cache (`vote`). Until it does,
-//! [`storage::dataset`] may presume so, and a marker file keeps that presumption across a restart ([`mark`]).
+//! [`keyspace::dataset`] may presume so, and a marker file keeps that presumption across a restart ([`mark`]).
 //!
 //! In a sharded cluster the Root's leader decides, based on the data of all Regions. The leader of each Region evicts.
 
@@ -17,7 +17,7 @@ use base::config::Settings;
 use base::config::kind::{Choice, format_memory};
 use base::os::beat;
 use futures_util::future::join_all;
-use storage::dataset::{CACHE_SETTING, CacheStatus};
+use keyspace::dataset::{CACHE_SETTING, CacheStatus};
 use storage::ids::FIRST_REGION;
 use storage::proto::command::SettingChange;
 

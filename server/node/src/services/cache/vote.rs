@@ -4,7 +4,7 @@
 //! decides nothing. The leader writes the result into the log ([`CACHE_SETTING`]), where it outlasts elections, snapshots and restores.
 
 use base::config::kind::Choice;
-use storage::dataset::{CACHE_SETTING, EvictionPolicy};
+use keyspace::dataset::{CACHE_SETTING, EvictionPolicy};
 use storage::ids::StoreId;
 use storage::proto::command::SettingChange;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use base::config::key_events::KeyEvents;
 use base::notify::pubsub::{MessageOrigin, Space};
 use bytes::Bytes;
+use keyspace::dataset::Changed;
 use machine::{HistoryRecord, RegionEvent, RetentionOptions};
-use storage::dataset::Changed;
 use storage::ids::{LogIndex, RegionId};
 use storage::proto::remote::feed_item::Is;
 use storage::proto::remote::{

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::notify::pubsub::{LogPositions, MessageOrigin, Space};
+use keyspace::dataset::Changed;
 use machine::{RETENTION_LASTS, RegionEvent};
-use storage::dataset::Changed;
 use storage::ids::{LogIndex, RegionId, StoreId};
 use storage::peer_storage::bootstrap::FIRST_INDEX;
 use storage::proto::remote::feed_item::Is;

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use storage::dataset::StoredUsers;
+use keyspace::dataset::StoredUsers;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::level::{BOUNDED_CATALOG, SHORT_WAITS, USERS};
 use storage::proto::command::{Request, UsersAction, UsersMessage};

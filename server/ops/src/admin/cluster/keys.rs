@@ -7,9 +7,9 @@ use std::ops::RangeInclusive;
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
+use keyspace::dataset::View;
 use node::region::failure::Failure;
 use node::services::{AdminCall, Shared};
-use storage::dataset::View;
 use storage::ids::{DbIndex, SLOT_COUNT, Slot};
 
 use super::enabled;

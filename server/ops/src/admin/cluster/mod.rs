@@ -16,8 +16,8 @@ use node::client::commands::dialect::CLUSTER_DISABLED;
 use node::services::members::{self, Topology};
 use node::services::{AdminCall, AdminCommand, AdminFuture, AdminHandler};
 use resp::Writer;
-use storage::dataset::slot_of;
 use storage::ids::FIRST_REGION;
+use storage::shard::slot_of;
 
 use self::layout::ClusterLayout;
 use super::ANY_TIME;

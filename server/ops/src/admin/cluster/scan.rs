@@ -9,13 +9,14 @@ use base::session::Reads;
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
+use keyspace::dataset::{first_cursor, slot_of_cursor};
 use machine::framing;
 use node::region::batch::CommandBatch;
 use node::services::AdminCall;
 use resp::{Frame, FrameDecoder};
-use storage::dataset::{first_cursor, slot_of, slot_of_cursor};
 use storage::ids::{SLOT_COUNT, Slot};
 use storage::proto::command::Request;
+use storage::shard::slot_of;
 
 use super::{enabled, keys};
 use crate::admin::answer::encode;

@@ -6,13 +6,13 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use base::insight::{Measure, process};
 use base::notify::pubsub::Space;
 use commands::script::{Kept, lua_bytes};
+use keyspace::dataset::{CACHE_SETTING, DatasetStats};
 use node::health::findings;
 use node::services::backups::BackupFacts;
 use node::services::members::Topology;
 use node::services::settings::differences;
 use node::services::{Shared, link};
 use raftstore::Status;
-use storage::dataset::{CACHE_SETTING, DatasetStats};
 
 use super::facts::{
     ClientFacts, CommandCounters, CounterFacts, DatabaseFacts, InfoFacts, Persistence,

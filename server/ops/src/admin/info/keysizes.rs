@@ -1,10 +1,10 @@
 //! The section Keysizes. It reads every key, so only its own name selects it: monitors ask for `all` every few seconds.
 
 use commands::error::{CommandError, CommandResult};
+use keyspace::dataset::SizeCounts;
+use keyspace::types::Kind;
 use node::services::Shared;
-use storage::dataset::SizeCounts;
 use storage::ids::{DB_COUNT, DbIndex};
-use storage::types::Kind;
 
 use super::text::Text;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use keyspace::dataset::{Dataset, DatasetStats};
 use node::region::Region;
 use raftstore::Status;
-use storage::dataset::{Dataset, DatasetStats};
 use storage::ids::RegionId;
 use storage::shard::Shard;
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::insight::process;
+use keyspace::dataset::DatasetStats;
 use node::services::backups::BackupFacts;
 use node::services::imports::{ImportProgress, ImportsFacts};
 use node::services::saves::SavesFacts;
 use raftstore::Status;
-use storage::dataset::DatasetStats;
 use storage::ids::{LogIndex, StoreId, Term};
 use storage::level;
 use transport::{LinkStatus, SnapshotProgress};

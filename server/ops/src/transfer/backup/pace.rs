@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use base::os::cpu::{LoadGauge, process_cpu, thread_cpu};
+use keyspace::dataset::RECORD_FORMAT;
 use storage::snapshot::ScanProgress;
 
 /// Bytes between two reads of the clocks: about a millisecond of work.
@@ -64,7 +65,7 @@ impl BackupPace {
 
     /// The work has come to this record.
     pub(super) fn reach(&mut self, key: &[u8], value: &[u8]) {
-        self.progress.reach(key, value);
+        self.progress.reach(RECORD_FORMAT, key, value);
         self.bytes += key.len() + value.len();
         if self.bytes < SLICE_BYTES {
             return;

@@ -10,11 +10,11 @@ use anyhow::{Context, bail, ensure};
 use base::config::Settings;
 use base::os::privacy;
 use base::os::version::redis_version;
+use keyspace::rdb::Dialect;
+use keyspace::rdb::file::{self, SaveFacts};
+use keyspace::skew::ClockSkew;
 use node::services::registry::Registry;
 use storage::ids::{FIRST_REGION, RegionId};
-use storage::rdb::Dialect;
-use storage::rdb::file::{self, SaveFacts};
-use storage::skew::ClockSkew;
 
 use super::layers;
 use super::pace::BackupPace;

@@ -12,12 +12,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::{Context, bail};
 use base::os::allocator;
 use base::os::folders::remove_if_there;
+use keyspace::rdb::file::{FileHead, FileReader};
 use machine::{Call, framing};
 use node::route::replies;
 use node::services::imports::ImportTotals;
 use storage::ids::{DB_COUNT, DbIndex, LogIndex};
 use storage::proto::command::SeriesDefaults;
-use storage::rdb::file::{FileHead, FileReader};
 use tokio::sync::mpsc;
 
 use super::commands::{AS_KEYS, CommandGroup, Commands, Gatherer};

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use base::config::lines;
-use storage::rdb::file::{FilePart, FileReader};
+use keyspace::rdb::file::{FilePart, FileReader};
 
 /// Where Redis 7 keeps the parts of an append-only file, unless `appenddirname` says otherwise.
 const LOG_DIRECTORY: &str = "appendonlydir";

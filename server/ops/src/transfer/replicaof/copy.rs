@@ -9,10 +9,10 @@ use anyhow::{Context, anyhow, ensure};
 use base::os::outbound::Outbound;
 use bytes::BytesMut;
 use commands::number::parse_i64;
+use keyspace::rdb::file::{FileError, FilePart, FileReader};
 use storage::ids::DB_COUNT;
 use storage::proto::command::PrimaryAction;
 use storage::proto::store::{JsonModule, Primary, StreamPosition};
-use storage::rdb::file::{FileError, FilePart, FileReader};
 use tokio::sync::mpsc;
 
 use super::entries::EntryProposer;

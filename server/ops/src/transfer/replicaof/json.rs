@@ -7,11 +7,11 @@ use std::io::Read;
 use anyhow::{bail, ensure};
 use base::os::outbound::Outbound;
 use commands::spec::Group;
+use keyspace::rdb::{self, Value};
+use keyspace::types::json::ALTERED;
 use machine::Call;
 use storage::level::{EXACT_JSON, Level};
 use storage::proto::store::{JsonModule, StreamPosition};
-use storage::rdb::{self, Value};
-use storage::types::json::ALTERED;
 
 /// A longer reply to `INFO modules` is an error.
 const MAX_INFO_BYTES: usize = 1 << 20;

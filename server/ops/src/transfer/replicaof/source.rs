@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use base::os::outbound::Outbound;
+use keyspace::rdb;
 use node::services::Shared;
 use resp::Frame;
+use storage::level;
 use storage::proto::shard::Address;
-use storage::{level, rdb};
 
 use super::login;
 use super::nodes::{RedisNode, RedisNodes};

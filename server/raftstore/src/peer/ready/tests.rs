@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use keyspace::dataset::RECORD_FORMAT;
 use prost::Message as _;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
-use storage::dataset::slot_of;
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engines, Reader};
 use storage::ids::{PeerId, RegionId};
@@ -16,6 +16,7 @@ use storage::proto::command::{
 };
 use storage::proto::shard::{BatchPart, ChangeSet, ShardCommand, SlotRange, shard_command::Action};
 use storage::shard::commit::step_of;
+use storage::shard::slot_of;
 use storage::{keys, level};
 
 use super::*;
@@ -79,6 +80,7 @@ impl Node {
                 log_cache_bytes: 0,
                 snapshot_dir: dir.path().to_owned(),
                 boot: Boot::new(7),
+                record_format: RECORD_FORMAT,
             };
             let config = PeerConfig {
                 replica_id: 0,

@@ -13,7 +13,7 @@ mod weights;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use storage::dataset::slot_of;
+use storage::shard::slot_of;
 use tests::process::{Client, Cluster, Server, until};
 
 use super::say;

@@ -143,7 +143,7 @@ fn a_region_without_a_copy_begins_empty_also_during_a_move() {
     let client = &mut cluster.client(1);
     let keys = fill(client, &[on(1).clone(), on(3).clone()]);
     cluster.node(3).kill();
-    let slot = storage::dataset::slot_of(keys[0].as_bytes()).get();
+    let slot = storage::shard::slot_of(keys[0].as_bytes()).get();
     let pin = format!("RAFT.SHARD MOVE {slot} {}", on(3).id);
     until("it is pinned", || (say(client, &pin) == "OK").then_some(()));
     until("the move waits", || {

@@ -1,6 +1,6 @@
 //! Slots that are much larger or busier than the others.
 
-use storage::dataset::slot_of;
+use storage::shard::slot_of;
 use tests::process::until;
 
 use super::super::say;

@@ -11,13 +11,12 @@ use node::health::findings;
 use node::health::report::Reports;
 use node::services::{Shared, link};
 use raftstore::Members;
-use storage::dataset::slot_of;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::insight::{Finding, Load, MoveReport};
 use storage::proto::shard::placed_replica::State;
 use storage::proto::shard::{Map, Master, Move, MoveReplica, PlacedReplica, Placement};
 use storage::proto::store::{LinkState, Primary};
-use storage::shard::{Shard, Slots};
+use storage::shard::{Shard, Slots, slot_of};
 
 use crate::admin::info::regions::{RegionFacts, Sharding};
 use crate::admin::info::text::human;

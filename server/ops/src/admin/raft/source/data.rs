@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use base::config::series;
+use keyspace::rdb;
+use keyspace::types::Kind;
+use keyspace::types::bloom::BloomPlan;
 use resp::Frame;
 use storage::ids::DB_COUNT;
+use storage::level;
 use storage::proto::store::JsonModule;
-use storage::types::Kind;
-use storage::types::bloom::BloomPlan;
-use storage::{level, rdb};
 
 use super::Check;
 use super::connection::{Info, SourceConnection, SourceError, SourceResult, count, part, shown};

@@ -4,11 +4,11 @@
 //! whether they exist.
 
 use commands::error::{CommandError, CommandResult};
+use keyspace::rdb::{self, PayloadError};
 use resp::Frame;
 use storage::ids::SLOT_COUNT;
 use storage::level;
 use storage::proto::shard::Address;
-use storage::rdb::{self, PayloadError};
 
 use super::Check;
 use super::connection::{Info, SourceError, SourceResult, part, shown};

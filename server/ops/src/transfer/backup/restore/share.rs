@@ -3,7 +3,7 @@
 //! They have not talked to each other yet. So the choice depends only on their list, and the balancer considers their zones later.
 
 use base::config::Settings;
-use storage::dataset::Dataset;
+use keyspace::dataset::Dataset;
 use storage::ids::StoreId;
 use storage::level::PLACEMENT;
 

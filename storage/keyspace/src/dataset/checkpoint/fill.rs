@@ -1,0 +1,177 @@
+//! With `memory-only`, flat values get no records. A *fill* writes them when a snapshot, a save or a stop needs all records.
+//!
+//! Large collections keep their records, because copies, uploads and long reads work on them. A checkpoint that lacks values is *partial*,
+//! and says so in its RaftApplyState. Each replica goes through these states by itself. No command sees a difference.
+//!
+//! ```text
+//!  All ──► Stale ──► Frozen ──► Purging ──► Omitted ──► Filling ──► All
+//!           the first partial   cleanups delete         a walk writes
+//!           checkpoint          the old flat records    each flat value
+//! ```
+//!
+//! The old records are deleted before new ones are written. So a full checkpoint is an ordinary one, with nothing hidden in it.
+
+use bytes::Bytes;
+use storage::ids::{ALL_DB_COUNT, LogIndex};
+use storage::keys;
+
+use crate::dataset::Dataset;
+use crate::dataset::cold::walk::{self, Range};
+use crate::dataset::format::position::Position;
+use crate::dataset::format::record::{PhysicalDb, RecordKey};
+
+/// One step of a fill writes about this much. It holds the lock for under a millisecond.
+const STEP_BYTES: usize = 512 << 10;
+/// What a key counts for in a step, besides its bytes.
+const KEY_BYTES: usize = 256;
+
+/// Which flat values have records.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum FlatRecords {
+    /// All of them.
+    #[default]
+    All,
+    /// None is written. The disk still has the old ones, and counts as full.
+    Stale,
+    /// The first partial checkpoint is under way.
+    Frozen,
+    /// The old records before this engine key are deleted.
+    Purging(Bytes),
+    /// None.
+    Omitted,
+    /// Those that the walk has passed.
+    Filling {
+        /// The keys that it has passed.
+        keys: u64,
+    },
+    /// The values themselves are lost: see [`Dataset::lose_keys`].
+    Lost,
+}
+
+impl Dataset {
+    /// Whether flat values are only in memory, and no fill has begun.
+    pub fn omits_values(&self) -> bool {
+        use FlatRecords::{Frozen, Omitted, Purging, Stale};
+        matches!(self.flat_records, Stale | Frozen | Purging(_) | Omitted)
+    }
+
+    /// Whether the next checkpoint is a full one.
+    pub fn has_all_records(&self) -> bool {
+        self.flat_records == FlatRecords::All
+    }
+
+    /// The keys that a fill has passed, and all keys. `None` without a fill.
+    pub fn fill_progress(&self) -> Option<(u64, u64)> {
+        let FlatRecords::Filling { keys } = self.flat_records else {
+            return None;
+        };
+        let all: u64 = self.databases.iter().map(|it| it.counts.total()).sum();
+        Some((keys.min(all), all))
+    }
+
+    /// Takes one step towards omitting flat values, or towards having all records. Returns false if nothing can be done now. Checkpoints
+    /// and cleanups take the other steps. `limit_bytes` is the size of the write set at which writers wait for a checkpoint.
+    pub fn step_records(&mut self, may_omit: bool, limit_bytes: usize) -> bool {
+        let may_omit = may_omit && self.limits().maxdisk_bytes == 0;
+        match self.flat_records {
+            FlatRecords::All | FlatRecords::Filling { .. } if may_omit && !self.has_cold_keys() => {
+                self.flat_records = FlatRecords::Stale;
+                for database in self.databases.iter_mut() {
+                    (database.omitted_from, database.flat_since) = (Some(0), LogIndex(u64::MAX));
+                }
+            }
+            FlatRecords::Omitted if !may_omit => {
+                self.flat_records = FlatRecords::Filling { keys: 0 };
+                for database in self.databases.iter_mut() {
+                    database.flat_since = LogIndex(self.applied.applied_index);
+                }
+            }
+            FlatRecords::Filling { keys } if !self.awaits_checkpoint(limit_bytes) => {
+                self.flat_records = match self.fill_some(STEP_BYTES.min(limit_bytes / 4)) {
+                    0 => FlatRecords::All,
+                    more => FlatRecords::Filling { keys: keys + more },
+                };
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    /// Whether [`Self::step_records`] needs a checkpoint, even without a new entry. A fill leaves half of the write set to the writers.
+    pub fn awaits_checkpoint(&self, limit_bytes: usize) -> bool {
+        match self.flat_records {
+            FlatRecords::All => self.applied.is_partial,
+            FlatRecords::Stale => true,
+            FlatRecords::Filling { .. } => self.databases.write_set_bytes() > limit_bytes / 2,
+            _ => false,
+        }
+    }
+
+    /// Called when a checkpoint begins.
+    pub(super) fn mark_if_partial(&mut self) {
+        self.applied.is_partial = !self.has_all_records();
+        if self.flat_records == FlatRecords::Stale {
+            self.flat_records = FlatRecords::Frozen;
+        }
+    }
+
+    /// Called when a checkpoint is durable.
+    pub(super) fn begin_purge(&mut self) {
+        if self.flat_records == FlatRecords::Frozen {
+            self.flat_records = FlatRecords::Purging(keys::data_records(0, 0).0);
+        }
+    }
+
+    /// Writes the next flat values. Returns how many keys it has passed: 0 when none is left.
+    fn fill_some(&mut self, step_bytes: usize) -> u64 {
+        let index = LogIndex(self.applied.applied_index);
+        for db in (0..ALL_DB_COUNT).map(PhysicalDb) {
+            let Some(from) = self
+                .database(db)
+                .omitted_from
+                .and_then(Position::from_cursor)
+            else {
+                continue;
+            };
+            let level = self.level();
+            let (passed, next) = self.next_to_fill(db, from, step_bytes);
+            let database = self.databases.of_mut(db);
+            database.omitted_from = next.map(Position::cursor);
+            for (at, key) in &passed {
+                // Without `of_key`, search indexes do not take this for a change.
+                let mut record_key = RecordKey::new(&self.hasher, db, *at, key);
+                record_key.of_key = None;
+                database.write_back(&record_key, key, (index, level), false);
+            }
+            if !passed.is_empty() {
+                return passed.len() as u64;
+            }
+        }
+        0
+    }
+
+    /// The keys in memory from `from` on that make one step, and the position of the next key.
+    fn next_to_fill(
+        &self,
+        db: PhysicalDb,
+        from: Position,
+        step_bytes: usize,
+    ) -> (Vec<(Position, Vec<u8>)>, Option<Position>) {
+        let (mut passed, mut bytes) = (Vec::new(), 0);
+        for slot in self.databases.used_slots(db, from.slot) {
+            let hash = if slot == from.slot { from.hash } else { 0 };
+            let range = Range::of_names(db, Position { slot, hash }, u32::MAX);
+            let table = self.database(db).slot(slot).into_iter();
+            for (hash, entry) in table.flat_map(|table| walk::in_memory(table, range)) {
+                let at = Position { slot, hash };
+                // Keys of the same position go together, or the next step would not know where to resume.
+                if bytes >= step_bytes && passed.last().is_some_and(|(last, _)| *last != at) {
+                    return (passed, Some(at));
+                }
+                bytes += KEY_BYTES + entry.key().len() + entry.bytes().len();
+                passed.push((at, entry.key().to_vec()));
+            }
+        }
+        (passed, None)
+    }
+}

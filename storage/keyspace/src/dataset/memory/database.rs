@@ -1,0 +1,514 @@
+//! One physical database: its keys in memory, its key counts, and its changes since the last checkpoint.
+
+use std::collections::BTreeMap;
+
+use storage::ids::{LogIndex, SLOT_COUNT};
+use storage::level::{BACKLOGS, Level};
+
+use super::access::Access;
+use super::collection;
+use super::counts::SlotCounts;
+use super::entry::{Entry, Flat};
+use super::expiry::ExpiryIndex;
+use super::labels::LabelIndex;
+use crate::dataset::checkpoint::write_set::{Indexes, LARGE_BYTES, SharedValue, WriteSet};
+use crate::dataset::format::position::Position;
+use crate::dataset::format::record::{ElementPlace, RecordHeader, RecordKey, Stored};
+use crate::types::Kind;
+use crate::types::relations::Relations;
+use crate::types::table::Table;
+
+/// The hash table of one slot's entries.
+pub(crate) type SlotTable = Table<Entry>;
+
+/// Objects with more elements than this are freed on another thread. Smaller ones are not worth the message.
+const GARBAGE_MIN_ELEMENTS: usize = 64;
+
+/// Invariants: memory holds a subset of the keys. Every other key is on disk or in `unsaved_cold_keys`. A flat value stays in memory
+/// until a checkpoint has written it. `counts` and `expiring` count all keys, in memory or not.
+#[derive(Default)]
+pub(crate) struct Database {
+    /// By slot; empty until the first key.
+    slots: Vec<SlotTable>,
+    pub(crate) counts: SlotCounts,
+    /// Keys that have an expiry, in memory or not.
+    pub(crate) expiring: u64,
+    pub(crate) expiry: ExpiryIndex,
+    /// Hashes in memory by when the first of their fields expires.
+    pub(crate) field_expiry: ExpiryIndex,
+    /// All keys that have labels, in memory or not.
+    pub(crate) labels: LabelIndex,
+    /// The index of the last flush. Records on disk that were written before it count as deleted.
+    pub(crate) flushed_at: LogIndex,
+    /// Flat values from this cursor on get no records: see [`crate::dataset::checkpoint::fill`].
+    pub(crate) omitted_from: Option<u64>,
+    /// The records of flat values that were written before this index are out of date.
+    pub(crate) flat_since: LogIndex,
+    pub(crate) write_set: WriteSet,
+    /// Engine keys of large collections that may be neither in memory nor on disk, so that walks find them. Each key stays until a
+    /// checkpoint includes its log index.
+    pub(crate) unsaved_cold_keys: BTreeMap<Vec<u8>, LogIndex>,
+    /// Large collections deleted since the last freeze, whose element records still exist.
+    pub(crate) dead: Vec<ElementPlace>,
+    /// Removed large objects, to be freed on another thread.
+    pub(crate) discarded: Vec<Entry>,
+    /// Entries in memory.
+    pub(crate) resident: u64,
+    entry_bytes: usize,
+    table_bytes: usize,
+}
+
+impl Database {
+    #[inline]
+    pub(crate) fn slot(&self, slot: u16) -> Option<&SlotTable> {
+        self.slots.get(usize::from(slot))
+    }
+
+    #[inline]
+    fn slot_mut(&mut self, slot: u16) -> Option<&mut SlotTable> {
+        self.slots.get_mut(usize::from(slot))
+    }
+
+    #[inline]
+    pub(crate) fn find(&self, at: Position, key: &[u8]) -> Option<&Entry> {
+        self.slot(at.slot)?.find(at.hash, has(key))
+    }
+
+    /// Whether every key of the slot is in memory. A miss then needs no disk read.
+    #[inline]
+    pub(crate) fn is_complete(&self, slot: u16) -> bool {
+        let count = self.counts.of(slot);
+        count == 0 || self.slot(slot).map_or(0, SlotTable::len) == count as usize
+    }
+
+    /// True when every key is in memory.
+    #[inline]
+    pub(crate) fn is_all_in_memory(&self) -> bool {
+        self.resident == self.counts.total()
+    }
+
+    /// Whether a record counts as deleted.
+    pub(crate) fn hides(&self, stored: &Stored) -> bool {
+        stored.index < self.flushed_at
+            || (stored.index < self.flat_since && stored.encoding.is_flat())
+    }
+
+    /// Whether a flat value at this position has no record.
+    #[inline]
+    fn omits(&self, at: Position) -> bool {
+        self.omitted_from.is_some_and(|from| at.cursor() >= from)
+    }
+
+    /// Call it when a flat value replaces a large one. Deletes the key's record, unless a new one will overwrite it.
+    #[cold]
+    pub(crate) fn note_flattened(&mut self, record_key: &RecordKey<'_>) {
+        if self.omits(record_key.position) {
+            self.write_set.delete(record_key);
+        }
+    }
+
+    /// The bytes that the entries in memory have allocated.
+    pub(crate) fn entry_bytes(&self) -> usize {
+        self.entry_bytes
+    }
+
+    /// Bytes of memory without the write set: entries, tables and indexes.
+    pub(crate) fn data_bytes(&self) -> usize {
+        self.entry_bytes
+            + self.table_bytes
+            + self.slots.capacity() * size_of::<SlotTable>()
+            + self.counts.memory_bytes()
+            + self.expiry.memory_bytes()
+            + self.field_expiry.memory_bytes()
+            + self.labels.memory_bytes()
+    }
+
+    /// Adds an entry whose key is not in memory. The caller updates the key counts.
+    pub(crate) fn insert(&mut self, at: Position, entry: Entry) {
+        if self.slots.is_empty() {
+            self.slots
+                .resize_with(usize::from(SLOT_COUNT), SlotTable::default);
+        }
+        self.expiry.update(None, entry.expire_at_ms(), at);
+        self.field_expiry
+            .update(None, entry.next_field_expiry_ms(), at);
+        self.entry_bytes += entry.allocated_bytes();
+        if let Some(slot) = self.slot_mut(at.slot) {
+            let change = slot.insert(at.hash, entry);
+            self.table_bytes = self.table_bytes.wrapping_add_signed(change);
+            self.resident += 1;
+        }
+    }
+
+    /// Takes an entry out of memory. The caller updates the key counts.
+    pub(crate) fn take(&mut self, at: Position, key: &[u8]) -> Option<Entry> {
+        let (entry, change) = self.slot_mut(at.slot)?.remove(at.hash, has(key))?;
+        self.table_bytes = self.table_bytes.wrapping_add_signed(change);
+        self.forget(at, &entry);
+        before_change(&mut self.write_set, at, &entry, false);
+        Some(entry)
+    }
+
+    fn forget(&mut self, at: Position, entry: &Entry) {
+        self.entry_bytes -= entry.allocated_bytes();
+        self.resident -= 1;
+        self.expiry.update(entry.expire_at_ms(), None, at);
+        self.field_expiry
+            .update(entry.next_field_expiry_ms(), None, at);
+    }
+
+    /// Drops the entries of a slot for which `goes`, given their hash, is true. Returns how many.
+    pub(crate) fn drop_entries(
+        &mut self,
+        slot: u16,
+        mut goes: impl FnMut(&WriteSet, u32, &Entry) -> bool,
+    ) -> usize {
+        let mut dropped = Vec::new();
+        let Some(table) = self.slots.get_mut(usize::from(slot)) else {
+            return 0;
+        };
+        let change = table.extract(
+            |hash, entry| goes(&self.write_set, hash, entry),
+            |hash, entry| dropped.push((hash, entry)),
+        );
+        self.table_bytes = self.table_bytes.wrapping_add_signed(change);
+        let count = dropped.len();
+        for (hash, entry) in dropped {
+            self.forget(Position { slot, hash }, &entry);
+            self.discard(entry);
+        }
+        count
+    }
+
+    /// Frees an entry that was taken out, or queues it for another thread if that takes long.
+    pub(crate) fn discard(&mut self, entry: Entry) {
+        if let Some((_, object)) = entry.collected()
+            && object.len() > GARBAGE_MIN_ELEMENTS
+        {
+            self.discarded.push(entry);
+        }
+    }
+
+    /// Deletes a key that is in memory: its entry, counts and record. Its element records are deleted later.
+    pub(crate) fn erase(&mut self, record_key: &RecordKey<'_>, key: &[u8]) {
+        let at = record_key.position;
+        let Some(entry) = self.take(at, key) else {
+            return;
+        };
+        self.delete_key(
+            record_key,
+            entry.expire_at_ms(),
+            entry.collected().is_none(),
+        );
+        self.mark_for_cleanup(&entry);
+        self.discard(entry);
+    }
+
+    /// Takes a key with this expiry out of the counts, and deletes its record. The caller disposes of its value.
+    pub(crate) fn delete_key(
+        &mut self,
+        record_key: &RecordKey<'_>,
+        expire_at_ms: Option<u64>,
+        is_flat: bool,
+    ) {
+        self.counts.subtract(record_key.position.slot);
+        if let Some(key) = record_key.of_key {
+            self.labels.forget(record_key.position, key);
+        }
+        self.count_expiring(expire_at_ms, None);
+        match is_flat && self.omits(record_key.position) {
+            true => self.write_set.note_change(record_key),
+            false => self.write_set.delete(record_key),
+        }
+    }
+
+    /// Marks the element records of an entry for cleanup.
+    pub(crate) fn mark_for_cleanup(&mut self, entry: &Entry) {
+        if let Some((place, _)) = entry.collected() {
+            self.mark_elements_for_cleanup(place);
+        }
+    }
+
+    /// Marks the element records at `place` for cleanup.
+    pub(crate) fn mark_elements_for_cleanup(&mut self, place: ElementPlace) {
+        self.write_set.copies.remove(place);
+        self.dead.push(place);
+    }
+
+    /// Changes an entry in memory, and updates the byte counts and expiry indexes.
+    #[inline]
+    pub(crate) fn update<R>(
+        &mut self,
+        at: Position,
+        key: &[u8],
+        change: impl FnOnce(&mut Entry) -> R,
+    ) -> Option<R> {
+        let entry = self
+            .slots
+            .get_mut(usize::from(at.slot))?
+            .find_mut(at.hash, has(key))?;
+        let (old_bytes, old_expire) = (entry.allocated_bytes(), entry.expire_at_ms());
+        let old_fields = entry.next_field_expiry_ms();
+        before_change(&mut self.write_set, at, entry, false);
+        let result = change(entry);
+        self.field_expiry
+            .update(old_fields, entry.next_field_expiry_ms(), at);
+        let (new_bytes, new_expire) = (entry.allocated_bytes(), entry.expire_at_ms());
+        self.entry_bytes = self.entry_bytes + new_bytes - old_bytes;
+        self.expiry.update(old_expire, new_expire, at);
+        self.count_expiring(old_expire, new_expire);
+        Some(result)
+    }
+
+    /// Changes a collection in memory, whose records go to the write set. Updates the byte counts and the index of field expiries.
+    pub(crate) fn edit<R>(
+        &mut self,
+        at: Position,
+        key: &[u8],
+        change: impl FnOnce(&mut Entry, &mut WriteSet, &mut Vec<ElementPlace>) -> R,
+    ) -> Option<R> {
+        let entry = self
+            .slots
+            .get_mut(usize::from(at.slot))?
+            .find_mut(at.hash, has(key))?;
+        let old_bytes = entry.allocated_bytes();
+        let old_fields = entry.next_field_expiry_ms();
+        before_change(&mut self.write_set, at, entry, true);
+        let result = change(entry, &mut self.write_set, &mut self.dead);
+        self.write_set.undo.edited = None;
+        self.field_expiry
+            .update(old_fields, entry.next_field_expiry_ms(), at);
+        self.entry_bytes = self.entry_bytes + entry.allocated_bytes() - old_bytes;
+        Some(result)
+    }
+
+    /// Adjusts the number of expiring keys for a key whose expiry was `old` and is `new`.
+    #[inline]
+    pub(crate) fn count_expiring(&mut self, old: Option<u64>, new: Option<u64>) {
+        self.expiring = self.expiring + u64::from(new.is_some()) - u64::from(old.is_some());
+    }
+
+    /// Adds a flat value that did not exist.
+    pub(crate) fn create_flat(&mut self, at: Position, key: &[u8], parts: Flat<'_>, now_ms: u64) {
+        self.counts.add(at.slot);
+        self.count_expiring(None, parts.expire_at_ms);
+        self.insert(at, Entry::flat(key, parts, Access::new(now_ms)));
+    }
+
+    /// Writes the current state of an entry in memory to the write set.
+    pub(crate) fn write_back(
+        &mut self,
+        record_key: &RecordKey<'_>,
+        key: &[u8],
+        (index, level): (LogIndex, Level),
+        is_new: bool,
+    ) {
+        let at = record_key.position;
+        let Some(entry) = self
+            .slots
+            .get(usize::from(at.slot))
+            .and_then(|slot| slot.find(at.hash, has(key)))
+        else {
+            debug_assert!(false, "only what is in memory is written back");
+            return;
+        };
+        let head = head(entry, index);
+        let related = |relations| Some((relations, entry.collected()?.1.paged()?.pages().header()));
+        match Relations::of(head.kind).and_then(related) {
+            Some((relations, header)) => self.labels.note(at, key, relations, header),
+            None => self.labels.forget(at, key),
+        }
+        if let Some((place, object)) = entry.collected() {
+            let mut payload = collection::payload_head(
+                place,
+                at.slot,
+                object.size().filter(|_| level >= BACKLOGS),
+            );
+            object.meta(&mut payload);
+            self.write_set
+                .put(record_key, &[&head.encode(), &payload], is_new);
+            return;
+        }
+        let payload = entry.bytes();
+        if self.omits(at) {
+            self.write_set.note_change(record_key);
+        } else if payload.len() > LARGE_BYTES {
+            self.write_set
+                .put_large(record_key, key, payload.len(), is_new);
+        } else {
+            self.write_set
+                .put(record_key, &[&head.encode(), payload], is_new);
+        }
+    }
+
+    /// Like [`Self::write_back`], for a flat value whose bytes have not changed since. Returns false if the whole record must be written.
+    pub(crate) fn write_head(
+        &mut self,
+        record_key: &RecordKey<'_>,
+        key: &[u8],
+        index: LogIndex,
+    ) -> bool {
+        let at = record_key.position;
+        let slot = self
+            .slots
+            .get(usize::from(at.slot))
+            .filter(|_| !self.omits(at));
+        slot.and_then(|slot| slot.find(at.hash, has(key)))
+            .is_some_and(|entry| {
+                entry.collected().is_none()
+                    && self.write_set.replace_head(
+                        record_key,
+                        &head(entry, index).encode(),
+                        entry.bytes(),
+                    )
+            })
+    }
+
+    /// Writes a flat value to the write set. The value must be in memory already.
+    #[inline]
+    pub(crate) fn write_flat(
+        &mut self,
+        record_key: &RecordKey<'_>,
+        key: &[u8],
+        parts: Flat<'_>,
+        index: LogIndex,
+        is_new: bool,
+    ) {
+        self.labels.forget(record_key.position, key);
+        if self.omits(record_key.position) {
+            return self.write_set.note_change(record_key);
+        }
+        if parts.value.len() > LARGE_BYTES {
+            self.write_set
+                .put_large(record_key, key, parts.value.len(), is_new);
+            return;
+        }
+        let head = RecordHeader {
+            kind: parts.kind,
+            encoding: parts.encoding,
+            index,
+            expire_at_ms: parts.expire_at_ms,
+            key,
+        };
+        self.write_set
+            .put(record_key, &[&head.encode(), parts.value], is_new);
+    }
+
+    /// The head and bytes of a large value, to be kept by a checkpoint.
+    pub(crate) fn large_value(
+        &self,
+        at: Position,
+        key: &[u8],
+        index: LogIndex,
+    ) -> Option<SharedValue> {
+        let entry = self.find(at, key)?;
+        Some(SharedValue {
+            head: head(entry, index).encode(),
+            bytes: entry.shared_bytes()?,
+        })
+    }
+
+    /// Called when a checkpoint is durable. Frees the capacity of an empty write set, and the tables of an empty database.
+    pub(crate) fn give_back(&mut self) {
+        if self.write_set.len() == 0 {
+            self.write_set.replace(WriteSet::default());
+        }
+        if self.counts.total() == 0 && self.resident == 0 {
+            self.slots = Vec::new();
+            self.table_bytes = 0;
+            self.counts.give_back();
+        }
+    }
+
+    /// Empties the database. Returns its contents, to be freed on another thread.
+    pub(crate) fn flush(&mut self, index: LogIndex) -> Garbage {
+        self.counts.clear();
+        self.expiring = 0;
+        self.flushed_at = index;
+        // The flush hides the records of dead collections too.
+        self.dead.clear();
+        self.unsaved_cold_keys.clear();
+        self.entry_bytes = 0;
+        self.table_bytes = 0;
+        Garbage {
+            objects: std::mem::take(&mut self.resident) + self.discarded.len() as u64,
+            _slots: std::mem::take(&mut self.slots),
+            _expiry: std::mem::take(&mut self.expiry),
+            _field_expiry: std::mem::take(&mut self.field_expiry),
+            _write_set: std::mem::take(&mut self.write_set),
+            _entries: std::mem::take(&mut self.discarded),
+            _indexes: Indexes::default(),
+            _labels: std::mem::take(&mut self.labels),
+        }
+    }
+}
+
+#[inline]
+fn has(key: &[u8]) -> impl Fn(&Entry) -> bool {
+    move |entry| entry.key() == key
+}
+
+/// Notes a long value that is about to change. Behind a savepoint it is saved too, because the write set only marks it.
+#[inline]
+fn before_change(write_set: &mut WriteSet, at: Position, entry: &Entry, is_edit: bool) {
+    write_set.note_replaced(at, entry.bytes().len());
+    if write_set.undo.is_on
+        && entry.bytes().len() > LARGE_BYTES
+        && let Some(bytes) = entry.shared_bytes()
+    {
+        let value = SharedValue {
+            head: head(entry, LogIndex(0)).encode(),
+            bytes,
+        };
+        write_set
+            .undo
+            .note_large(entry.key(), value, is_edit && entry.kind() == Kind::String);
+    }
+}
+
+fn head(entry: &Entry, index: LogIndex) -> RecordHeader<'_> {
+    RecordHeader {
+        kind: entry.kind(),
+        encoding: entry.encoding(),
+        index,
+        expire_at_ms: entry.expire_at_ms(),
+        key: entry.key(),
+    }
+}
+
+/// The contents of a flushed database, removed large objects, or indexes. Dropping it takes time in proportion to its size.
+#[derive(Default)]
+pub struct Garbage {
+    objects: u64,
+    _slots: Vec<SlotTable>,
+    _expiry: ExpiryIndex,
+    _field_expiry: ExpiryIndex,
+    _write_set: WriteSet,
+    _entries: Vec<Entry>,
+    _indexes: Indexes,
+    _labels: LabelIndex,
+}
+
+impl Garbage {
+    /// How many values it holds.
+    pub fn objects(&self) -> u64 {
+        self.objects
+    }
+
+    /// Garbage that consists of search indexes.
+    pub(crate) fn of_indexes(indexes: Indexes) -> Self {
+        Self {
+            _indexes: indexes,
+            ..Self::default()
+        }
+    }
+
+    /// Garbage that consists of single entries.
+    pub(crate) fn of(entries: Vec<Entry>) -> Self {
+        Self {
+            objects: entries.len() as u64,
+            _entries: entries,
+            ..Self::default()
+        }
+    }
+}

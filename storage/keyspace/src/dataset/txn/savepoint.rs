@@ -1,0 +1,175 @@
+//! Undoes the writes of a script or transaction.
+//!
+//! Memory is a cache of the records, so no data type takes part. A rollback deletes the changed keys, and writes their former records
+//! again. A large collection is cold afterwards. Loads, moves and search indexes see these writes like any others.
+//!
+//! WATCH and tracking still take the keys as changed. No database may be flushed or swapped while a savepoint is set.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use smallvec::SmallVec;
+use storage::{Error, Result};
+
+use super::Txn;
+use super::transfer::{Outline, TransferDestination};
+use crate::dataset::checkpoint::copies::PendingCopies;
+use crate::dataset::checkpoint::write_set::{Former, LastWrite, UndoLog};
+use crate::dataset::format::record::{PhysicalDb, RecordKey, Stored};
+use crate::dataset::memory::entry::{Entry, Flat};
+
+/// The state to return to, besides that in the undo logs of the write sets.
+pub(super) struct Savepoint {
+    /// The databases that were selected since, with their pending copies.
+    databases: SmallVec<[(PhysicalDb, PendingCopies); 1]>,
+    changes: u64,
+    expired_keys: u64,
+}
+
+impl Txn<'_> {
+    /// Makes the next writes undoable, until [`Self::release_savepoint`] or [`Self::roll_back`]. One of them must follow in this entry.
+    pub fn set_savepoint(&mut self) {
+        self.write_back_now();
+        self.savepoint = Some(Savepoint {
+            databases: SmallVec::new(),
+            changes: self.dataset.counters.changes,
+            expired_keys: self.dataset.counters.expired_keys,
+        });
+        self.save_database();
+    }
+
+    /// Whether a savepoint is set.
+    #[inline]
+    pub fn has_savepoint(&self) -> bool {
+        self.savepoint.is_some()
+    }
+
+    /// Extends the savepoint, if there is one, to the selected database.
+    #[inline]
+    pub(super) fn save_database(&mut self) {
+        if let Some(savepoint) = &mut self.savepoint {
+            let set = &mut self.dataset.database_mut(self.physical).write_set;
+            if !std::mem::replace(&mut set.undo.is_on, true) {
+                savepoint
+                    .databases
+                    .push((self.physical, set.copies.clone()));
+            }
+        }
+    }
+
+    /// Keeps the writes since the savepoint.
+    pub fn release_savepoint(&mut self) {
+        for (db, _) in self.savepoint.iter().flat_map(|it| &it.databases) {
+            self.dataset.database_mut(*db).write_set.undo.end();
+        }
+        self.savepoint = None;
+    }
+
+    /// Undoes the writes since the savepoint. The caller drops their events.
+    pub fn roll_back(&mut self) -> Result<()> {
+        self.write_back_now();
+        self.unfocus();
+        let Some(savepoint) = self.savepoint.take() else {
+            return Ok(());
+        };
+        for (db, copies) in savepoint.databases {
+            self.roll_back_in(db, copies)?;
+        }
+        self.dataset.counters.changes = savepoint.changes;
+        self.dataset.counters.expired_keys = savepoint.expired_keys;
+        Ok(())
+    }
+
+    fn roll_back_in(&mut self, db: PhysicalDb, copies: PendingCopies) -> Result<()> {
+        let log = std::mem::take(&mut self.dataset.database_mut(db).write_set.undo);
+        // The large collections that are back. Any other changed element is of a collection that is gone.
+        let mut restored = BTreeMap::new();
+        for (key, former) in log.changed(false) {
+            let at = self.position(key);
+            let to = TransferDestination { db, at, key };
+            let stored = self.former_record(to, former, &log)?;
+            self.erase_unseen(db, at, key)?;
+            match stored {
+                None => {}
+                Some(stored) if stored.encoding.is_flat() => self.write_new_flat(
+                    to,
+                    Flat {
+                        value: &stored.payload,
+                        kind: stored.kind,
+                        encoding: stored.encoding,
+                        expire_at_ms: stored.expire_at_ms,
+                    },
+                ),
+                Some(stored) => {
+                    let outline @ Outline { place, kind, .. } =
+                        &Outline::of_record(&stored, db, at.slot)?;
+                    self.count_new(to, outline.expire_at_ms);
+                    self.write_cold(to, outline);
+                    restored.extend(
+                        [*place, place.expiries()].map(|it| (it.prefix(), (*place, *kind))),
+                    );
+                }
+            }
+        }
+        let database = self.dataset.database_mut(db);
+        database
+            .dead
+            .retain(|it| !restored.contains_key(&it.prefix()));
+        database.write_set.copies = copies;
+        for (engine_key, former) in log.changed(true) {
+            let key = RecordKey::of_element(engine_key).ok_or_else(|| lost(engine_key))?;
+            let Some(&(place, kind)) = key.elements_prefix().and_then(|it| restored.get(it)) else {
+                continue;
+            };
+            let record = match former {
+                Former::Unwritten => self
+                    .dataset
+                    .layers(db)
+                    .of_collection(place)
+                    .older()
+                    .get(&key)?,
+                Former::Record(record) => Some(record),
+                Former::Deleted | Former::Marked => None,
+            };
+            self.put_element_record(place, kind, &key, record.as_deref(), true)?;
+        }
+        Ok(())
+    }
+
+    /// The record that a key had at the savepoint. `None` if it did not exist.
+    fn former_record(
+        &self,
+        TransferDestination { db, at, key }: TransferDestination<'_>,
+        former: Former<Bytes>,
+        log: &UndoLog,
+    ) -> Result<Option<Stored>> {
+        let (record_key, older) = (
+            self.record_key(db, at, key),
+            self.dataset.layers(db).older(),
+        );
+        let is_marked_in_checkpoint = || {
+            let frozen = self.dataset.frozen.as_ref();
+            frozen.is_some_and(|it| {
+                it.index >= self.dataset.database(db).flushed_at
+                    && it.pending(db, &record_key) == Some(LastWrite::Put)
+            }) && older.waiting(&record_key) == Some(None)
+        };
+        let record = match former {
+            Former::Deleted => return Ok(None),
+            Former::Record(record) => record,
+            Former::Unwritten if !is_marked_in_checkpoint() => {
+                return self.dataset.read_any_record(older, db, &record_key);
+            }
+            Former::Unwritten | Former::Marked => {
+                let present = self.dataset.database(db).find(at, key);
+                log.large_record(key, present.map_or(&[], Entry::bytes))
+                    .ok_or_else(|| lost(key))?
+            }
+        };
+        Stored::decode(&record).map(Some)
+    }
+}
+
+fn lost(key: &[u8]) -> Error {
+    Error::corrupt("undo log", format!("{} was not saved", key.escape_ascii()))
+}
