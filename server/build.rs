@@ -18,6 +18,7 @@ const SOURCES: &[&str] = &[
     "modules/src",
     "node/src",
     "ops/src",
+    "os/src",
     "raftstore/src",
     "search/src",
     "transport/src",

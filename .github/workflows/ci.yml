@@ -108,7 +108,7 @@ jobs:
         with:
           persist-credentials: false
       - run: cargo build --release --locked --bin tinykv-server
-      - run: cargo test --locked -p tinykv-base -p tinykv-lua
+      - run: cargo test --locked -p tinykv-os -p tinykv-base -p tinykv-lua
       - run: cargo test --locked --test all commands::golden
       - name: Real servers
         run: |

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::os::allocator::Mimalloc;
 use benches::{Batching, Sink, key, open, set_all};
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use keyspace::dataset::{Checkpoint, CheckpointDone, Dataset};
+use os::allocator::Mimalloc;
 use parking_lot::Mutex;
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};

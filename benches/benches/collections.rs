@@ -4,12 +4,12 @@
 use std::hint::black_box;
 use std::sync::Arc;
 
-use base::os::allocator::Mimalloc;
 use benches::{ENTRY_WRITES, NOW_MS, Sink, VALUE, draws, open};
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use keyspace::dataset::{Dataset, Txn};
 use keyspace::types::End;
 use keyspace::types::stream::{IdRequest, StreamId};
+use os::allocator::Mimalloc;
 use storage::ids::{DbIndex, LogIndex, Term};
 
 #[global_allocator]

@@ -8,11 +8,11 @@ use std::hint::black_box;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::os::allocator::Mimalloc;
 use benches::{Batching, ENTRY_WRITES, NOW_MS, Sink, draws, key, open, set_all};
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group};
 use keyspace::dataset::Dataset;
 use keyspace::types::{Edit, StringValue};
+use os::allocator::Mimalloc;
 use storage::engine::Engine;
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::ids::{DbIndex, LogIndex, Term};

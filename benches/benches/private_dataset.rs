@@ -7,12 +7,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::os::allocator::Mimalloc;
 use benches::{NOW_MS, VALUE, open};
 use bytes::{Bytes, BytesMut};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use keyspace::dataset::{HeldSource, Participants};
 use machine::{Machine, framing};
+use os::allocator::Mimalloc;
 use parking_lot::RwLock;
 use prost::Message;
 use storage::engine::lsm::{LsmEngine, LsmOptions};

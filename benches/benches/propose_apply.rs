@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use base::os::allocator::Mimalloc;
 use benches::{NOW_MS, VALUE, draws, open};
 use bytes::{Bytes, BytesMut};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use keyspace::dataset::RECORD_FORMAT;
 use machine::{Machine, framing};
+use os::allocator::Mimalloc;
 use parking_lot::RwLock;
 use prost::Message;
 use raftstore::clock::Now;

@@ -7,16 +7,17 @@ use std::process::{Command, ExitCode};
 use base::config::document;
 use base::config::source::{self, Invocation};
 use base::config::{AppendFsync, Config};
-use base::os::allocator;
-use base::os::allocator::Mimalloc;
-use base::os::bootstrap;
-use base::os::bootstrap::PidFile;
-use base::os::logging;
-use base::os::open_files;
-use base::os::version::TINYKV_VERSION;
-use base::os::{privacy, system};
+use base::process::bootstrap;
+use base::process::bootstrap::PidFile;
+use base::process::open_files;
+use base::process::privacy;
+use base::process::version::TINYKV_VERSION;
 use ops::playground::{self, PlaygroundArgs};
 use ops::transfer::backup::BackupTask;
+use os::allocator;
+use os::allocator::Mimalloc;
+use os::logging::{self, LogLevel};
+use os::system;
 use server::COMMIT;
 use server::server::ExitReason;
 
@@ -57,9 +58,9 @@ fn run() -> anyhow::Result<ExitCode> {
 fn run_task(task: &BackupTask, config: &Config) -> ExitCode {
     let settings = config.snapshot();
     // Progress goes to the terminal, wherever the server's log is.
-    let done = logging::start(&Config::default())
+    let done = logging::start(LogLevel::default(), "")
         .map_err(anyhow::Error::msg)
-        .and_then(|()| task.run(&settings, &server::server::registry(&settings)?));
+        .and_then(|_| task.run(&settings, &server::server::registry(&settings)?));
     exit_code(done)
 }
 
@@ -72,10 +73,11 @@ fn exit_code(done: anyhow::Result<()>) -> ExitCode {
 
 fn serve(config: Config) -> ExitCode {
     bootstrap::survive_hangup();
-    if let Err(error) = logging::start(&config) {
-        return refuse(&error);
-    }
     let settings = config.snapshot();
+    match logging::start(settings.loglevel, &settings.logfile) {
+        Ok(level) => config.on_set("loglevel", move |settings| level.set(settings.loglevel)),
+        Err(error) => return refuse(&error),
+    }
     bootstrap::abort_on_panic(&settings, COMMIT);
     tracing::info!(
         "TinyKV {TINYKV_VERSION} ({COMMIT}) starts, process {}",

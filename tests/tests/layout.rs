@@ -70,8 +70,8 @@ const MAY_USE: &[(&str, &[(&str, &str)])] = &[
         "server/base",
         &[
             ("session", "notify acl"),
-            ("notify", "os config"),
-            ("os", "config"),
+            ("notify", "config"),
+            ("process", "config"),
             ("config", "acl insight spelling"),
             ("acl", "spelling"),
             ("insight", ""),
@@ -263,8 +263,6 @@ fn used_by(text: &str) -> Vec<&str> {
         .lines()
         .filter(|line| !line.trim_start().starts_with("//"));
     let paths = lines.flat_map(|line| line.split("crate::").skip(1));
-    // This module lies below all folders.
-    let paths = paths.filter(|path| !path.starts_with("os::system"));
     let firsts = paths.flat_map(|path| match path.strip_prefix('{') {
         Some(group) => group.split(", ").collect(),
         None => vec![path],
@@ -300,7 +298,6 @@ fn dependencies_point_one_way() {
             let is_folder = |used: &&str| folders.iter().any(|(it, _)| it == used);
             for used in used_by(text).into_iter().filter(is_folder) {
                 let is_allowed = used == *folder || may_use.split(' ').any(|it| it == used);
-                let is_allowed = is_allowed && !file.starts_with("os/system/");
                 assert!(is_allowed, "{name} uses {used}, which {folder} may not");
             }
         }
@@ -313,10 +310,15 @@ fn the_lower_crates_do_not_know_the_rest() {
     for (member, strangers) in [
         ("resp", &["storage"][..]),
         ("storage", &["resp", "tokio"][..]),
+        ("storage/keyspace", &["resp", "tokio", "raft"][..]),
         ("server/commands", &["tokio", "raft", "libc", "rustix"][..]),
         ("server/modules", &["tokio", "raft", "libc", "rustix"][..]),
         ("server/lua", &["storage", "tokio"][..]),
-        ("server/transport", &["machine", "raftstore"][..]),
+        ("server/os", &["storage", "keyspace", "commands"][..]),
+        (
+            "server/transport",
+            &["keyspace", "commands", "base", "machine", "raftstore"][..],
+        ),
         ("server/machine", &["transport", "raft"][..]),
         ("server/raftstore", &["transport"][..]),
     ] {

@@ -1,7 +1,7 @@
 //! Foundations that the upper crates of the server share: configuration, access control, statistics, sessions, notifications and
-//! operating system services.
+//! the setup of the process.
 //!
-//! This crate builds on `commands`, `search`, `storage` and `resp`. It is used by `machine`, `transport` and `raftstore`, and by all crates
+//! This crate builds on `commands`, `search`, `os` and the crates below them. It is used by `state_machine` and `raftstore`, and by all crates
 //! above them.
 //!
 //! | Module | Contents |
@@ -11,13 +11,13 @@
 //! | [`session`] | The state of one client connection ([`session::Session`]) |
 //! | [`notify`] | Clients that receive messages without a request: Pub/Sub subscribers, tracking clients and monitors |
 //! | [`insight`] | The statistics of this node: latencies, the slow log and hot keys |
-//! | [`os`] | Operating system services: memory allocation, files, thread wake-ups, signals, logging, systemd and TLS |
+//! | [`process`] | The server process: signals, the pid file, directories, the limit on open files, systemd and version numbers |
 //! | `spelling` | Suggestions for mistyped names ("did you mean") |
 
 pub mod acl;
 pub mod config;
 pub mod insight;
 pub mod notify;
-pub mod os;
+pub mod process;
 pub mod session;
 mod spelling;

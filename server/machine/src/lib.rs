@@ -44,8 +44,8 @@ use base::acl::databases::DbCount;
 use base::acl::{CommandDirectory, Users};
 use base::insight::Insight;
 use base::notify::tracking::Tracking;
-use base::os::notifier;
 use bytes::BytesMut;
+use os::notifier;
 
 use commands::error::CommandResult;
 use commands::spec::Flags;

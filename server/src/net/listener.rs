@@ -13,8 +13,6 @@ use anyhow::Context;
 use base::acl::Users;
 use base::config::Settings;
 use base::config::settings::bind_address;
-use base::os::logging::Recurring;
-use base::os::{allocator, beat, tls};
 use base::session::clients::{OpenSocket, is_loopback};
 use base::session::{Client, ClientAddress};
 use node::client::connection::{self, ClientStream};
@@ -22,6 +20,8 @@ use node::client::registered::Registered;
 use node::region::gather;
 use node::services::Shared;
 use node::store::StopMode;
+use os::logging::Recurring;
+use os::{allocator, beat, tls};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
@@ -61,7 +61,7 @@ static REFUSED: Recurring = Recurring::new();
 /// The sockets that clients connect to. They are bound before the engines are opened.
 pub struct Listeners {
     tcp: Vec<std::net::TcpListener>,
-    /// The listeners for TLS ([`base::os::tls`]).
+    /// The listeners for TLS ([`os::tls`]).
     tls: Vec<std::net::TcpListener>,
     /// The listeners of the Sentinel port ([`super::sentinel`]).
     sentinel: Vec<std::net::TcpListener>,

@@ -16,9 +16,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use base::config::{Config, Settings};
-use base::os::logging::list;
-use base::os::supervisor;
-use base::os::tls::{self, Tls};
+use base::process::supervisor;
 use node::client;
 use node::region::cold_expiry;
 use node::services::registry::Registry;
@@ -31,6 +29,8 @@ use ops::transfer::import::unfinished::{self, Left, Trigger};
 use ops::transfer::import::{self, ImportRequest};
 use ops::transfer::{backup, replicaof};
 use ops::{admin, sharding};
+use os::logging::list;
+use os::tls::{self, Tls};
 use storage::level;
 use tokio::runtime::Runtime;
 
@@ -205,7 +205,7 @@ async fn serve(
         never = rejoin::when_removed(shared, identity.is_vacant) => match never {},
         never = record::keep_current(shared) => match never {},
         never = rivals::run(shared, identity) => match never {},
-        never = tls::keep_current(&shared.store.tls, &shared.store.config) => match never {},
+        never = tls::keep_current(&shared.store.tls, || shared.store.config.load().tls.clone()) => match never {},
         how = stop::until_requested(shared) => how?,
     };
     stop::finish(shared, how).await;

@@ -8,14 +8,14 @@ use std::time::Duration;
 use anyhow::Context;
 use base::config::{AppendFsync, Settings};
 use base::insight::{Insight, LatencyEvent};
-use base::os::allocator;
-use base::os::folders;
-use base::os::{open_files, privacy};
+use base::process::folders;
+use base::process::{open_files, privacy};
 use keyspace::dataset::{Dataset, DatasetOptions, FlushedRecords, RECORD_FORMAT};
 use machine::Machine;
 use node::services::cache;
 use ops::cluster::directory::{self, Contents};
 use ops::cluster::identity;
+use os::allocator;
 use raftstore::{
     LogPin, OpenDataset, PeerConfig, ReadLeases, RegionThreads, SharedIdentity, SharedLimits,
     SharedPriority, StoreOptions, StoreThread, UpgradeHold, boot,

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use base::os::allocator;
-use base::os::folders;
-use base::os::logging::Recurring;
+use base::process::folders;
 use keyspace::dataset::FlushedRecords;
 use machine::PendingRequests;
 use node::region::Region;
 use node::services::Shared;
 use ops::cluster::identity;
 use ops::transfer::recovered_region;
+use os::allocator;
+use os::logging::Recurring;
 use parking_lot::Mutex;
 use raftstore::{RegionThreads, region_span};
 use storage::engine::{Engine, Engines};

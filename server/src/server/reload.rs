@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use base::config::{Secret, Settings};
-use base::os::logging;
 use node::services::Shared;
+use os::logging;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Reloads on every SIGHUP.
@@ -24,7 +24,7 @@ pub(super) async fn at_hangup(shared: Arc<Shared>) {
 
 fn reload(shared: &Shared) {
     let settings = shared.store.config.snapshot();
-    if let Err(error) = logging::reopen(&settings) {
+    if let Err(error) = logging::reopen(&settings.logfile) {
         tracing::warn!("SIGHUP: cannot reopen the log file, so the old one stays in use: {error}");
     }
     tracing::info!(

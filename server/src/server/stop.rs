@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::os::bootstrap::stop_signal;
-use base::os::supervisor;
+use base::process::bootstrap::stop_signal;
+use base::process::supervisor;
 use futures_util::future::join_all;
 use machine::KeyState;
 use node::region::Region;

@@ -7,8 +7,8 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use base::os::beat;
 use bytes::{Buf, Bytes};
+use os::beat;
 use storage::ids::StoreId;
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWrite as _, AsyncWriteExt};

@@ -9,10 +9,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use base::os::mailbox::{Mailbox, ReplyReceiver, ReplySender};
-use base::os::notifier;
 use bytes::Buf;
 use metrics::Counter;
+use os::mailbox::{Mailbox, ReplyReceiver, ReplySender};
+use os::notifier;
 use parking_lot::Mutex;
 use storage::ids::StoreId;
 use storage::proto::command::{RaftCmdResponse, Request};

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use base::os::notifier;
 use bytes::Buf;
+use os::notifier;
 use parking_lot::Mutex;
 use storage::proto::command::Request;
 use tokio::sync::Notify;

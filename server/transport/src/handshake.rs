@@ -4,7 +4,7 @@
 
 use std::io;
 
-use base::os::tls;
+use os::tls;
 use storage::ids::StoreId;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};

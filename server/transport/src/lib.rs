@@ -63,7 +63,7 @@
 //! and in the opposite direction. The dialer sends its proof first, so an unauthenticated client of the port gets no data from which to
 //! guess the secret.
 //!
-//! The handshake does not encrypt the traffic or protect later packets from tampering. `tls-cluster` provides both ([`base::os::tls`]).
+//! The handshake does not encrypt the traffic or protect later packets from tampering. `tls-cluster` provides both ([`os::tls`]).
 //! Without it, the nodes need a trusted network, and the secret should be long and random.
 //!
 //! With TLS, the TLS handshake precedes the hello, and the acceptor detects it from the first byte. An acceptor that requires TLS rejects a

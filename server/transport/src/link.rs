@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use base::os::tls::Tls;
+use os::tls::Tls;
 use parking_lot::Mutex;
 use storage::ids::StoreId;
 use thiserror::Error;

@@ -4,10 +4,10 @@ use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use base::os::logging::Recurring;
-use base::os::tls;
-use base::os::tls::Tls;
 use metrics::Counter;
+use os::logging::Recurring;
+use os::tls;
+use os::tls::Tls;
 use parking_lot::Mutex;
 use storage::ids::StoreId;
 use tokio::net::{TcpListener, TcpStream};

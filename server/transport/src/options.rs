@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::os::tls::Tls;
+use os::tls::Tls;
 use storage::ids::StoreId;
 use thiserror::Error;
 use tracing::warn;

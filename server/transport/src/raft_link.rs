@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use base::os::notifier::{self, Notifier};
 use bytes::{Buf, Bytes};
+use os::notifier::{self, Notifier};
 use parking_lot::Mutex;
 use prost::Message;
 use storage::ids::{RegionId, StoreId, Term};

@@ -8,7 +8,7 @@
 use std::num::NonZero;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use base::os::cpu::{LoadGauge, process_cpu, thread_cpu};
+use os::cpu::{LoadGauge, process_cpu, thread_cpu};
 use parking_lot::Mutex;
 use tokio::time::{Duration, Instant};
 

@@ -1,11 +1,13 @@
 //! The table of directives. `tinykv.conf` and the reference in `docs/configuration.md` are made from it. After a change, write
 //! both anew: `UPDATE_GOLDENFILES=1 cargo test --test system manual::generated`.
 
+use os::logging::LogLevel;
+
 use super::fields::{
     GB, INT_MAX, LONG_MAX, MB, bool_of, choice_of, int_of, memory_of, secret_of, text_of,
 };
 use super::kind::DirectiveKind;
-use super::settings::{AppendFsync, DebugAccess, LogLevel, Supervised};
+use super::settings::{AppendFsync, DebugAccess, Supervised};
 use super::{accepted, cluster, collections, forms, inert, insight, key_events, memory, tls};
 
 /// One directive: a row of the table.

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use crate::os::system;
+use os::system;
 
 /// Read once, at the first use. `u64::MAX` if the system does not say.
 pub(super) static MACHINE_BYTES: LazyLock<u64> =

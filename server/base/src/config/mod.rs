@@ -76,7 +76,7 @@ use overlay::Overlay;
 pub use overlay::{cluster_row, cluster_value};
 pub use peers::PeerAddress;
 pub use rewrite::replace_file;
-pub use settings::{AppendFsync, Limit, LogLevel, OutputLimits, Secret, Settings};
+pub use settings::{AppendFsync, Limit, OutputLimits, Secret, Settings};
 
 /// What to do instead of CONFIG SET.
 const NEEDS_RESTART: &str =

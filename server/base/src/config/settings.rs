@@ -8,6 +8,8 @@ use std::path::PathBuf;
 
 use keyspace::dataset::EvictionPolicy;
 use keyspace::types::Limits;
+use os::logging::LogLevel;
+use os::tls::TlsSettings;
 use storage::ids::StoreId;
 use storage::proto::command::SeriesDefaults;
 use storage::proto::store::StoreAddress;
@@ -22,7 +24,6 @@ use super::key_events::KeyEvents;
 use super::kind::Choice;
 use super::peers::{self, PeerAddress};
 use super::replication::ReplicationSettings;
-use super::tls::TlsSettings;
 use crate::acl::databases::DbCount;
 use crate::acl::{AclReplace, ChannelsDefault, Users};
 
@@ -228,22 +229,6 @@ impl Choice for EvictionPolicy {
         ("allkeys-lrm", Self::AllKeysLrm),
         ("noeviction", Self::NoEviction),
     ];
-}
-
-/// The least important message that is logged.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum LogLevel {
-    /// Everything, for development.
-    Debug,
-    /// Details that are rarely useful.
-    Verbose,
-    /// What an operator wants to see.
-    #[default]
-    Notice,
-    /// Only what needs attention.
-    Warning,
-    /// No message at all.
-    Nothing,
 }
 
 impl Choice for LogLevel {

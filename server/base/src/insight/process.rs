@@ -3,7 +3,7 @@
 use std::ffi::CStr;
 use std::time::Duration;
 
-use crate::os::system;
+use os::system;
 
 /// CPU time that all threads of this process have used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

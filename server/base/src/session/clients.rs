@@ -16,12 +16,11 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Poll, Waker};
 use std::time::Instant;
 
+use os::system::COARSE_CLOCK;
 use parking_lot::{Mutex, RwLock};
 use resp::Protocol;
 use rustix::time::{ClockId, clock_gettime};
 use storage::ids::{DbIndex, StoreId};
-
-use crate::os::system::COARSE_CLOCK;
 
 /// Where a connection comes from.
 #[derive(Clone, Debug, Default)]

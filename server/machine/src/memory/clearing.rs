@@ -7,10 +7,10 @@
 use std::thread;
 use std::time::Duration;
 
-use base::os::allocator;
-use base::os::allocator::resident;
-use base::os::system;
 use keyspace::dataset::Headroom;
+use os::allocator;
+use os::allocator::resident;
+use os::system;
 
 use crate::Machine;
 

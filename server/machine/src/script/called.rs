@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use base::acl::{AclLog, AclRefusal};
 use base::notify::monitor::{CommandOrigin, Monitors};
-use base::os::logging::printable;
 use lua::{Ending, LogLevel};
+use os::logging::printable;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use storage::ids::DbIndex;

@@ -15,11 +15,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::os::system::{has_hung_up, was_reset};
 use base::session::{ReplyMode, Session};
 use bytes::BytesMut;
 use machine::Call;
 use machine::waits::is_nothing;
+use os::system::{has_hung_up, was_reset};
 use resp::Writer;
 use socket2::SockRef;
 use storage::level::EXACT_STREAMS;

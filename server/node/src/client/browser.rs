@@ -2,8 +2,8 @@
 //! of the body would run as commands. An HTTP request line or header matches no command name. So the server closes a connection that sends
 //! one before it looks at the body, as Redis does.
 
-use base::os::logging::Recurring;
 use base::session::Client;
+use os::logging::Recurring;
 
 /// Whether a command is the first line of an HTTP request with a body, or its header `Host:`.
 pub fn is_http(args: &[&[u8]]) -> bool {

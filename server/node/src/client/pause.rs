@@ -3,10 +3,10 @@
 use std::ops::Range;
 use std::sync::atomic::{Ordering, fence};
 
-use base::os::system::hang_up;
 use base::session::{Multi, Session};
 use commands::spec::Flags;
 use machine::{counts_as_write, declares_no_writes};
+use os::system::hang_up;
 use tokio::time::sleep_until;
 
 use super::dispatch::{Dispatch, gate};

@@ -3,8 +3,8 @@
 use std::io;
 use std::time::Duration;
 
-use base::os::allocator;
 use bytes::{Buf, BytesMut};
+use os::allocator;
 use parking_lot::Mutex;
 use resp::{Limits, ProtocolError, Request, RequestParser};
 use tokio::io::{AsyncRead, AsyncReadExt};

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::insight::BatchKind;
-use base::os::system::hang_up;
 use base::session::{Client, Multi, Reads, ReplyMode, Session};
 use bytes::{Bytes, BytesMut};
 use commands::args::Args;
@@ -15,6 +14,7 @@ use commands::spec::Group;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use keyspace::dataset::WARM_KEYS;
+use os::system::hang_up;
 use resp::Writer;
 use smallvec::SmallVec;
 use storage::proto::command::RaftCmdResponse;

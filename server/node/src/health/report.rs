@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use base::insight::hot;
-use base::os::version::TINYKV_VERSION;
+use base::process::version::TINYKV_VERSION;
 use machine::framing;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::Request;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use base::os::beat;
 use keyspace::dataset::SweepCursor;
+use os::beat;
 
 use super::Region;
 use crate::store::unreadable;

@@ -20,11 +20,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
-use base::os::beat;
-use base::os::logging::Recurring;
 use bytes::{Bytes, BytesMut};
 use keyspace::dataset::{NotedUses, WARM_KEYS};
 use machine::framing;
+use os::beat;
+use os::logging::Recurring;
 use parking_lot::Mutex;
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::proto::command::Request;

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use base::os::mailbox::{Mailbox, ReplyReceiver};
+use os::mailbox::{Mailbox, ReplyReceiver};
 use prost::Message;
 use raftstore::{Error, Proposal, Result};
 use storage::level::MAXDISK;

@@ -14,9 +14,9 @@ use std::time::Instant;
 
 use base::config::key_events::{Channel, KeyEvents};
 use base::notify::pubsub::{MessageOrigin, PubSubMessage, Space};
-use base::os::notifier;
 use keyspace::dataset::{KeyEvent, MISSED};
 use machine::RegionEvent;
+use os::notifier;
 use smallvec::SmallVec;
 use storage::ids::LogIndex;
 use tokio::sync::mpsc::{self, Receiver};

@@ -13,8 +13,8 @@
 
 use base::config::directives::{self, Directive};
 use base::config::search;
-use base::os::logging::list;
 use commands::error::{CommandError, CommandResult};
+use os::logging::list;
 use storage::level::{OVERRIDES, SEARCH_PAGES};
 use storage::overrides::Override;
 use storage::proto::command::SettingChange;

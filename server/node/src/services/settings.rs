@@ -15,10 +15,10 @@ use std::time::Duration;
 use base::config::directives::{self, Directive};
 use base::config::key_events;
 use base::config::kind::Choice;
-use base::os::beat;
 use bytes::Buf;
 use keyspace::dataset::EvictionPolicy;
 use machine::framing;
+use os::beat;
 use parking_lot::Mutex;
 use storage::ids::StoreId;
 use storage::level::{

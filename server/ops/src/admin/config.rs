@@ -1,12 +1,12 @@
 //! CONFIG: reads and changes the configuration.
 
 use base::config::directives;
-use base::os::logging::list;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::glob;
 use commands::spec::Flags;
 use node::services::{AdminCall, AdminCommand, overrides};
+use os::logging::list;
 use resp::Writer;
 
 use super::answer::{self, subcommand_now};

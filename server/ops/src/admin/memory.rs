@@ -1,10 +1,10 @@
 //! The subcommands of MEMORY that are about the whole process. USAGE is a data command.
 
-use base::os::allocator;
 use commands::args::Args;
 use commands::error::CommandResult;
 use node::health::findings;
 use node::services::{AdminCall, AdminCommand};
+use os::allocator;
 use resp::Writer;
 
 use super::answer::subcommand_now;

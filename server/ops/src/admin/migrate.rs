@@ -9,8 +9,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::os::outbound::Outbound;
-use base::os::tls::Tls;
 use base::session::{Reads, SessionWatch};
 use bytes::{Bytes, BytesMut};
 use commands::args::Args;
@@ -21,6 +19,8 @@ use machine::framing;
 use node::region::batch::CommandBatch;
 use node::route::watch;
 use node::services::{AdminCall, AdminCommand};
+use os::outbound::Outbound;
+use os::tls::Tls;
 use resp::{Frame, FrameDecoder};
 use storage::ids::Slot;
 use storage::level::TRANSACTIONS;

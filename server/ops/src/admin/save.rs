@@ -12,8 +12,8 @@ use std::io::{BufWriter, IntoInnerError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use base::os::privacy;
-use base::os::version::redis_version;
+use base::process::privacy;
+use base::process::version::redis_version;
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use base::os::version::{self, TINYKV_VERSION};
+use base::process::version::{self, TINYKV_VERSION};
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};

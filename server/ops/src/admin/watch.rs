@@ -5,12 +5,12 @@ use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use base::os::allocator;
-use base::os::beat;
-use base::os::system;
 use keyspace::dataset::Lookups;
 use node::client::closing;
 use node::services::{Shared, good_replicas};
+use os::allocator;
+use os::beat;
+use os::system;
 
 use super::info::gather::sample_rates;
 

@@ -7,8 +7,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::os::beat;
 use node::services::Shared;
+use os::beat;
 use storage::ids::FIRST_REGION;
 use storage::level::ANNOUNCED_HOSTS;
 use storage::proto::command::{MemberAction, MemberStep, MembershipChange, RaftMessage, Request};

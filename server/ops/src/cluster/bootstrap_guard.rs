@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use base::config::Settings;
-use base::os::folders;
+use base::process::folders;
 use storage::engine::Engines;
 use storage::ids::FIRST_REGION;
 use storage::peer_storage::PeerStorage;

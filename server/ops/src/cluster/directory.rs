@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use base::config::{AppendFsync, Settings};
-use base::os::folders;
+use base::process::folders;
 use storage::engine::Engine;
 use storage::engine::lsm::LsmEngine;
 use storage::error::{ACCEPT_LOSS, ADVICE};

@@ -13,12 +13,12 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::os::beat;
 use node::health::report::{Reports, Topic};
 use node::region::Region;
 use node::region::failure::Failure;
 use node::route::{Regions, shard_request};
 use node::services::{Shared, remote_snapshots};
+use os::beat;
 use raftstore::{Member, Members, Role, Status};
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::{MemberAction, Request};

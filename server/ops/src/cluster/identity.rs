@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use base::config::{Secret, Settings};
-use base::os::folders;
-use base::os::logging::list;
-use base::os::tls::Tls;
+use base::process::folders;
 use bytes::Bytes;
 use keyspace::dataset::RECORD_FORMAT;
+use os::logging::list;
+use os::tls::Tls;
 use raftstore::boot;
 use sha2::{Digest, Sha256};
 use storage::engine::lsm::{LsmEngine, LsmOptions};

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use base::config::{Settings, peers};
-use base::os::outbound::Outbound;
-use base::os::tls::Tls;
+use os::outbound::Outbound;
+use os::tls::Tls;
 use resp::Frame;
 use storage::ids::StoreId;
 use storage::proto::store::{StoreAddress, StoreIdent};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use base::config::Settings;
-use base::os::folders;
+use base::process::folders;
 use prost::Message;
 use storage::engine::Engines;
 use storage::proto::store::{StoreAddress, StoreIdent};

@@ -12,8 +12,9 @@ use std::time::Duration;
 use std::{fmt, fs};
 
 use base::config::peers;
-use base::os::{beat, folders};
+use base::process::folders;
 use node::services::Shared;
+use os::beat;
 use storage::ids::StoreId;
 
 const FILE: &str = "members";

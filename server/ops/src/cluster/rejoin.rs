@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::config::Settings;
-use base::os::tls::Tls;
 use node::services::Shared;
 use node::store::StopMode;
+use os::tls::Tls;
 use raftstore::refuse_to_serve;
 use storage::engine::Engines;
 use storage::ids::FIRST_REGION;

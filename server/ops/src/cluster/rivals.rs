@@ -14,8 +14,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::os::beat;
 use node::services::Shared;
+use os::beat;
 use storage::ids::StoreId;
 use transport::ClusterStanding;
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::Context;
-use base::os::folders::remove_if_there;
+use base::process::folders::remove_if_there;
 
 use crate::cluster::identity::random_hex;
 

@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use base::os::outbound::Outbound;
+use os::outbound::Outbound;
 use parking_lot::Mutex;
 
 use super::counter::{Counter, CounterResult};

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use base::os::logging::counted;
+use os::logging::counted;
 
 use super::load::{CLIENTS, KEY_PREFIX, LoadStats};
 use super::node::{ChildNode, DOWNTIME};

@@ -8,10 +8,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::os::beat;
 use node::region::Region;
 use node::route::Target;
 use node::services::Shared;
+use os::beat;
 use raftstore::Status;
 use storage::ids::StoreId;
 use storage::proto::shard::Map;

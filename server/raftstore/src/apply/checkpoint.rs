@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use base::insight::{Insight, LatencyEvent};
-use base::os::allocator;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use keyspace::dataset::{Checkpoint, Cleanup, Garbage};
+use os::allocator;
 use storage::engine::{DeadPart, Engines};
 
 use crate::apply::ApplyMessage;

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use base::os::cpu::LoadGauge;
+use os::cpu::LoadGauge;
 
 /// This much time without a write counts as a pause.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -6,9 +6,9 @@
 
 use std::time::{Duration, Instant};
 
-use base::os::allocator;
-use base::os::allocator::resident;
-use base::os::system;
+use os::allocator;
+use os::allocator::resident;
+use os::system;
 
 /// How often resident memory is checked. Longer than the allocator keeps free pages, or those pages would shrink the budget.
 const INTERVAL: Duration = Duration::from_millis(40);

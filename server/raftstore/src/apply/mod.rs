@@ -13,11 +13,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use base::os::cpu::process_cpu;
-use base::os::{allocator, beat};
 use crossbeam_channel::Sender;
 use keyspace::dataset::{CheckpointDone, CleanupDone, Dataset, Garbage, Resource};
 use machine::{FULL_BYTES, Machine};
+use os::cpu::process_cpu;
+use os::{allocator, beat};
 use parking_lot::RwLock;
 use storage::engine::DeadPart;
 use storage::ids::LogIndex;

@@ -4,7 +4,7 @@ use storage::peer_storage::marks::Boot;
 
 /// The current boot, or [`Boot::UNKNOWN`] if the system does not report it.
 pub fn present() -> Boot {
-    let id = base::os::system::boot_id();
+    let id = os::system::boot_id();
     id.and_then(|id| parse(&id)).unwrap_or(Boot::UNKNOWN)
 }
 

@@ -32,7 +32,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::os::logging::list;
+use os::logging::list;
 use storage::ids::{PeerId, StoreId};
 use storage::proto::command::{BootstrapMessage, RaftMessage};
 use storage::proto::store::{self as pb, BootstrapState, ClusterIdentity, StoreBirth};

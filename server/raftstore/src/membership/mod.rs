@@ -19,7 +19,7 @@ pub(crate) mod roles;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::os::logging::list;
+use os::logging::list;
 use prost::Message;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType};
 use raft::{ProgressState, StateRole};

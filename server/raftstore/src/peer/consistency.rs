@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use base::os::logging::list;
 use keyspace::dataset::CheckCursor;
+use os::logging::list;
 use storage::ids::{LogIndex, PeerId};
 use storage::proto::command::StateCheck;
 

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use base::os::logging::list;
+use os::logging::list;
 use storage::ids::{LogIndex, PeerId};
 use storage::level::{self, Level};
 use storage::proto::command::Request;

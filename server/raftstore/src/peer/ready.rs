@@ -1,6 +1,6 @@
 //! Handles Raft's Ready: persists, sends and applies it. The order matters.
 
-use base::os::notifier;
+use os::notifier;
 use raft::eraftpb::{Entry, EntryType, Message};
 use raft::prelude::MessageType;
 use raft::{Ready, StateRole};

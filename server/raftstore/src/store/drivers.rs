@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base::os::allocator;
-use base::os::cpu::{LoadGauge, process_cpu};
+use os::allocator;
+use os::cpu::{LoadGauge, process_cpu};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use storage::engine::Engine;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::os::notifier::{self, Notifier};
+use os::notifier::{self, Notifier};
 use parking_lot::Mutex;
 use storage::ids::{LogIndex, StoreId, Term};
 use storage::peer_storage::LargeEntry;

@@ -10,7 +10,7 @@ const READ_TRIES: usize = 4;
 
 /// Nanoseconds of a monotonic clock that goes on while the machine is suspended. It may stop while a host pauses its virtual machine.
 pub fn monotonic_ns() -> u64 {
-    let now = rustix::time::clock_gettime(base::os::system::BOOT_CLOCK);
+    let now = rustix::time::clock_gettime(os::system::BOOT_CLOCK);
     (now.tv_sec as u64) * 1_000_000_000 + now.tv_nsec as u64
 }
 

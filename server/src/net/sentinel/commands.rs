@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
 use base::notify::pubsub::Space;
-use base::os::version::{TINYKV_VERSION, redis_version};
+use base::process::version::{TINYKV_VERSION, redis_version};
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use node::client::{browser, gates};

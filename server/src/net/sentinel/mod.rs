@@ -30,12 +30,12 @@ mod subscriptions;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::os::tls;
 use base::session::ClientAddress;
 use base::session::clients::OpenSocket;
 use node::client::registered::Registered;
 use node::services::members::Topology;
 use node::services::{Shared, clients};
+use os::tls;
 use parking_lot::RwLock;
 use storage::ids::StoreId;
 use tokio::net::{TcpListener, TcpStream};

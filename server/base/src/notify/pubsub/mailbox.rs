@@ -6,12 +6,12 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use os::notifier;
 use parking_lot::Mutex;
 use resp::Protocol;
 
 use super::frame::PushFrame;
 use crate::config::settings::Limit;
-use crate::os::notifier;
 
 /// Output up to this size does not count for `client-output-buffer-limit`: Redis has a fixed buffer of this size for each client,
 /// which it does not count either.

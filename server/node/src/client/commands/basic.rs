@@ -1,7 +1,7 @@
 //! PING ECHO HELLO AUTH SELECT QUIT RESET.
 
 use base::acl::{AclRefusal, DEFAULT_USER};
-use base::os::version;
+use base::process::version;
 use base::session::Session;
 use commands::args::Args;
 use commands::databases::DbUse;

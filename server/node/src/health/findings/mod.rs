@@ -16,7 +16,7 @@ mod sharding;
 mod slow;
 mod upgrade;
 
-use base::os::logging::printable;
+use os::logging::printable;
 use storage::proto::insight::Finding;
 
 pub use self::holds::reported_holds;

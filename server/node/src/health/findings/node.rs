@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use base::os::folders;
+use base::process::folders;
 use storage::proto::insight::Finding;
 
 use super::{finding, is_nearly};

@@ -1,6 +1,6 @@
 //! Findings about the leader, the members and their clocks.
 
-use base::os::logging::list;
+use os::logging::list;
 use raftstore::{CatchUpStage, CatchingUp, Status};
 use storage::proto::insight::Finding;
 

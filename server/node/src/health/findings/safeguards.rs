@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use base::os::logging::list;
+use os::logging::list;
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::proto::insight::Finding;
 

@@ -3,7 +3,7 @@
 use base::config::directives::Directive;
 use base::config::kind::{DirectiveKind, format_memory};
 use base::config::lines;
-use base::os::logging::named;
+use os::logging::named;
 use storage::proto::insight::Finding;
 
 use super::finding;

@@ -1,6 +1,6 @@
 //! Findings about the copies of Regions, and about slots that should move and do not.
 
-use base::os::logging::{counted, named};
+use os::logging::{counted, named};
 use storage::ids::StoreId;
 use storage::level::PLACEMENT;
 use storage::proto::insight::Finding;

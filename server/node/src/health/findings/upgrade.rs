@@ -1,7 +1,7 @@
 //! The notice about `hold-upgrade`. A hold is deliberate and may last for days, so it is no subject of alerts.
 
-use base::os::logging::named;
-use base::os::version::rollback_version;
+use base::process::version::rollback_version;
+use os::logging::named;
 use storage::proto::insight::Finding;
 
 use super::finding;

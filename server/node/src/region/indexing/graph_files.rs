@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use base::os::folders;
-use base::os::logging::Recurring;
+use base::process::folders;
 use commands::search::contents;
 use keyspace::dataset::{Dataset, SearchIndex};
+use os::logging::Recurring;
 use parking_lot::Mutex;
 use search::{Index, SavedGraphs};
 use storage::dirs;

@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 
 use base::config::Settings;
 use base::config::kind::{Choice, format_memory};
-use base::os::beat;
 use futures_util::future::join_all;
 use keyspace::dataset::{CACHE_SETTING, CacheStatus};
+use os::beat;
 use storage::ids::FIRST_REGION;
 use storage::proto::command::SettingChange;
 

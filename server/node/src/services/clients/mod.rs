@@ -29,7 +29,7 @@ mod unlogged;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::os::logging::Recurring;
+use os::logging::Recurring;
 use prost::Message;
 use storage::ids::StoreId;
 

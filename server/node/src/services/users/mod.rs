@@ -43,9 +43,9 @@ use crate::rpc::marks::SYNC_USERS;
 use crate::store::{pause, unreadable};
 use base::acl::{AclRefusal, Users};
 use base::config::Secret;
-use base::os::beat;
 use base::session::{Client, Session};
 use commands::error::{CommandError, CommandResult};
+use os::beat;
 use raftstore::clock::monotonic_ns;
 
 /// How long a node trusts the leader's answer.

@@ -4,8 +4,8 @@
 use base::config::kind::Choice;
 use base::config::peers;
 use base::insight::process;
-use base::os::supervisor;
-use base::os::version::{self, TINYKV_VERSION};
+use base::process::supervisor;
+use base::process::version::{self, TINYKV_VERSION};
 use machine::KeyState;
 use node::services::backups::BackupFacts;
 use node::services::imports::ImportsFacts;

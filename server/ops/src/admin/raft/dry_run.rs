@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use base::os::logging::list;
 use commands::error::{CommandError, CommandResult};
 use node::health::report::{Reports, Topic};
 use node::services::Shared;
+use os::logging::list;
 use raftstore::{Role, Status};
 use storage::ids::StoreId;
 

@@ -17,7 +17,6 @@ pub mod status;
 
 use std::time::Duration;
 
-use base::os::logging::printable;
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::databases::DbUse;
@@ -25,6 +24,7 @@ use commands::error::{CommandError, CommandResult};
 use commands::spec::{Flags, Group};
 use node::health::report::Reports;
 use node::services::{AdminCall, AdminCommand, AdminHandler, Shared};
+use os::logging::printable;
 use raftstore::Status;
 use resp::Writer;
 use storage::ids::StoreId;

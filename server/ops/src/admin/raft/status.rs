@@ -1,10 +1,10 @@
 //! The state of the cluster in a sentence, and a row for each member: for RAFT.INFO TEXT and the status page.
 
 use base::config::peers::host_port;
-use base::os::logging::{counted, named};
 use node::health::copies::{CopyState, RegionCopies};
 use node::health::report::Reports;
 use node::services::Shared;
+use os::logging::{counted, named};
 use storage::ids::{FIRST_REGION, StoreId};
 use storage::proto::insight::Report;
 

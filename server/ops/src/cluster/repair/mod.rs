@@ -22,9 +22,10 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use base::config::Settings;
-use base::os::tls::Tls;
-use base::os::{beat, folders, supervisor};
+use base::process::{folders, supervisor};
 use node::services::Shared;
+use os::beat;
+use os::tls::Tls;
 use storage::dirs;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use base::config::Settings;
-use base::os::outbound::Outbound;
-use base::os::tls::Tls;
+use os::outbound::Outbound;
+use os::tls::Tls;
 use tokio::sync::watch;
 
 use super::Stage;

@@ -18,7 +18,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
-use base::os::privacy;
+use base::process::privacy;
 use node::services::Shared;
 use prost::Message;
 use storage::proto::backup::Lineage;

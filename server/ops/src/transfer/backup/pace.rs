@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use base::os::cpu::{LoadGauge, process_cpu, thread_cpu};
 use keyspace::dataset::RECORD_FORMAT;
+use os::cpu::{LoadGauge, process_cpu, thread_cpu};
 use storage::snapshot::ScanProgress;
 
 /// Bytes between two reads of the clocks: about a millisecond of work.

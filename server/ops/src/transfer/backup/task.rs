@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use base::config::Settings;
-use base::os::privacy;
-use base::os::version::redis_version;
+use base::process::privacy;
+use base::process::version::redis_version;
 use keyspace::rdb::Dialect;
 use keyspace::rdb::file::{self, SaveFacts};
 use keyspace::skew::ClockSkew;

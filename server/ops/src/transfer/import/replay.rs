@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, bail};
-use base::os::allocator;
-use base::os::folders::remove_if_there;
+use base::process::folders::remove_if_there;
 use keyspace::rdb::file::{FileHead, FileReader};
 use machine::{Call, framing};
 use node::route::replies;
 use node::services::imports::ImportTotals;
+use os::allocator;
 use storage::ids::{DB_COUNT, DbIndex, LogIndex};
 use storage::proto::command::SeriesDefaults;
 use tokio::sync::mpsc;

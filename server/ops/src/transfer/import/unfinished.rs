@@ -9,7 +9,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use base::config::Settings;
-use base::os::folders::write_durably;
+use base::process::folders::write_durably;
 
 /// The mark: the trigger, the file's fingerprint, and its name.
 const FILE: &str = "import-unfinished";

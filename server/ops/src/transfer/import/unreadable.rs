@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::bail;
-use base::os::logging::list;
+use os::logging::list;
 
 /// The most keys that are named in the log. Others are only counted.
 const NAMED: u64 = 100;

@@ -6,10 +6,10 @@ use std::io::{BufRead, Read};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, ensure};
-use base::os::outbound::Outbound;
 use bytes::BytesMut;
 use commands::number::parse_i64;
 use keyspace::rdb::file::{FileError, FilePart, FileReader};
+use os::outbound::Outbound;
 use storage::ids::DB_COUNT;
 use storage::proto::command::PrimaryAction;
 use storage::proto::store::{JsonModule, Primary, StreamPosition};

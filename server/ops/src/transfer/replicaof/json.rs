@@ -5,11 +5,11 @@
 use std::io::Read;
 
 use anyhow::{bail, ensure};
-use base::os::outbound::Outbound;
 use commands::spec::Group;
 use keyspace::rdb::{self, Value};
 use keyspace::types::json::ALTERED;
 use machine::Call;
+use os::outbound::Outbound;
 use storage::level::{EXACT_JSON, Level};
 use storage::proto::store::{JsonModule, StreamPosition};
 

@@ -4,8 +4,8 @@ use std::io;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use base::os::outbound::Outbound;
 use node::services::Shared;
+use os::outbound::Outbound;
 
 /// The likely reason why a login gets no answer.
 pub(crate) const TLS_ADVICE: &str = "a port with TLS needs tls-replication yes";

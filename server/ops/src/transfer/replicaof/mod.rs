@@ -44,12 +44,12 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
-use base::os::beat;
-use base::os::outbound::Outbound;
 use node::region::Region;
 use node::route::Target;
 use node::services::{Shared, link};
 use node::store::StopMode;
+use os::beat;
+use os::outbound::Outbound;
 use raftstore::region_span;
 use storage::ids::RegionId;
 use storage::level::REDIS_8;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use base::os::outbound::Outbound;
 use keyspace::rdb;
 use node::services::Shared;
+use os::outbound::Outbound;
 use resp::Frame;
 use storage::level;
 use storage::proto::shard::Address;

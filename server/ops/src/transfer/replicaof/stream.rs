@@ -8,10 +8,10 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail, ensure};
-use base::os::outbound::Outbound;
 use bytes::{Buf, Bytes, BytesMut};
 use commands::stream::drop_propagated_limit;
 use machine::{Call, Replicated, framing};
+use os::outbound::Outbound;
 use resp::{Limits, Request, RequestParser};
 use storage::level::{self, EXACT_LINK, Level};
 use storage::proto::store::StreamPosition;

@@ -5,13 +5,13 @@ mod region;
 
 use std::sync::Arc;
 
-use base::os::logging::list;
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use node::region::Region;
 use node::services::{AdminCall, Shared};
 use node::store::StopMode;
+use os::logging::list;
 use raftstore::Status;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::shard::survivor;

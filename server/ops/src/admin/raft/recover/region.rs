@@ -8,9 +8,9 @@
 
 use std::fmt::Write;
 
-use base::os::logging::list;
 use commands::error::{CommandError, CommandResult};
 use node::services::Shared;
+use os::logging::list;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::level::REGION_RECOVERY;
 use storage::proto::shard::shard_command::Action;

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use base::insight::Measure;
-use base::os::logging::{counted, list, named};
 use node::health::copies::RegionCopies;
 use node::health::findings;
 use node::health::report::Reports;
 use node::services::{Shared, link};
+use os::logging::{counted, list, named};
 use raftstore::Members;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::insight::{Finding, Load, MoveReport};

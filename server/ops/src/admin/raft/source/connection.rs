@@ -4,10 +4,10 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use base::os::outbound::Outbound;
 use bytes::BytesMut;
 use commands::docs;
 use node::services::Shared;
+use os::outbound::Outbound;
 use resp::{Frame, FrameDecoder};
 
 use crate::transfer::replicaof::login;

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{self, Path, PathBuf};
 
 use anyhow::{Context, anyhow};
-use base::os::privacy;
+use base::process::privacy;
 use bytes::Bytes;
 
 use super::{DamageKind, ListingPage, Storage, Unavailable};

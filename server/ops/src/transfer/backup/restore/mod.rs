@@ -24,7 +24,7 @@ use std::fs::{self, File};
 use std::io;
 
 use anyhow::{Context, bail, ensure};
-use base::os::folders::REGIONS;
+use base::process::folders::REGIONS;
 use storage::dirs;
 use tokio::sync::watch;
 
@@ -32,9 +32,9 @@ pub(super) use self::progress::Progress;
 use self::rebuild::KV;
 pub(super) use self::whole::rebuild;
 use base::config::Settings;
-use base::os::logging::list;
-use base::os::supervisor;
+use base::process::supervisor;
 use node::services::registry::Registry;
+use os::logging::list;
 
 /// Where the data is built, in the data directory.
 const UNFINISHED: &str = "restoring";

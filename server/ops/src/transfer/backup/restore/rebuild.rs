@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use base::config::Settings;
-use base::os::folders;
+use base::process::folders;
 use bytes::Bytes;
 use node::services::registry::Registry;
 use prost::Message;

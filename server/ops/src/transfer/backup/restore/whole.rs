@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::ensure;
 use base::config::Settings;
-use base::os::folders;
+use base::process::folders;
 use node::services::registry::Registry;
 use prost::Message;
 use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, Slot};

@@ -9,10 +9,10 @@ mod gaps;
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::config::Settings;
-use base::os::logging::list;
-use base::os::outbound::Outbound;
 use bytes::BytesMut;
 use machine::{Call, framing};
+use os::logging::list;
+use os::outbound::Outbound;
 use resp::Frame;
 use storage::engine::memory::MemoryEngine;
 use storage::ids::DB_COUNT;

@@ -11,7 +11,7 @@ use std::ptr;
 
 use libc::{MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, PROT_READ, PROT_WRITE, mmap, munmap};
 
-use crate::os::system;
+use crate::system;
 
 /// Smaller blocks come from mimalloc. It keeps freed memory for a moment, so the next block can reuse it.
 pub(super) const MIN_BYTES: usize = 8 << 20;

@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::os::cpu::thread_cpu;
+use crate::cpu::thread_cpu;
 
 /// After a collection, a thread pauses for this multiple of the time that it took. Requests during the pause are served afterwards.
 const PAUSE_PER_CHECK: u32 = 100;

@@ -11,6 +11,7 @@
 //! |---|---|
 //! | `material` | builds the rustls configuration from files and settings |
 //! | `reasons` | why a handshake has failed |
+//! | `settings` | the values of the directives |
 //! | `suites` | names of protocol versions and cipher suites |
 //! | `sessions` | sessions that clients may resume |
 //! | `verify` | the check of another node's certificate |
@@ -19,6 +20,7 @@
 mod material;
 mod reasons;
 mod sessions;
+mod settings;
 mod suites;
 mod verify;
 mod watch;
@@ -33,10 +35,10 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
-use crate::config::tls::TlsSettings;
 pub use material::Error;
 use material::{LinkTls, Material};
 pub use reasons::reason;
+pub use settings::{AuthClients, TlsSettings};
 pub use watch::keep_current;
 
 /// First byte of a TLS connection: the type of its handshake's records.

@@ -9,15 +9,16 @@ use std::{io, ptr};
 use rustix::event::PollFlags;
 use rustix::time::ClockId;
 
-pub use super::portable::input_from_memory;
+pub(crate) use super::portable::remap;
 pub(super) use super::portable::until_closed;
-pub(crate) use super::portable::{machine_bytes, remap};
+pub use super::portable::{input_from_memory, machine_bytes};
 
 /// Unlike Linux's clock of this name, it goes on while the machine sleeps.
 pub const BOOT_CLOCK: ClockId = ClockId::Monotonic;
-pub(crate) const COARSE_CLOCK: ClockId = ClockId::Monotonic;
+/// macOS has no cheaper clock.
+pub const COARSE_CLOCK: ClockId = ClockId::Monotonic;
 /// getrusage knows only the whole process.
-pub(crate) const THREAD_USAGE: c_int = libc::RUSAGE_SELF;
+pub const THREAD_USAGE: c_int = libc::RUSAGE_SELF;
 /// A poll for input reports this as soon as the other end has closed its sending half.
 pub(super) const HUNG_UP: PollFlags = PollFlags::HUP;
 
@@ -58,6 +59,7 @@ pub fn refuse_huge_pages() -> io::Result<()> {
     Ok(())
 }
 
-pub(crate) fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
+/// Always fails, because macOS has no abstract sockets.
+pub fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
     Err(io::Error::other("only Linux has abstract sockets"))
 }

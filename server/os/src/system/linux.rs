@@ -18,9 +18,9 @@ pub(super) use super::epoll::until_closed;
 /// A monotonic clock that goes on while the machine is suspended.
 pub const BOOT_CLOCK: ClockId = ClockId::Boottime;
 /// A few milliseconds behind [`ClockId::Monotonic`], and much cheaper to read.
-pub(crate) const COARSE_CLOCK: ClockId = ClockId::MonotonicCoarse;
+pub const COARSE_CLOCK: ClockId = ClockId::MonotonicCoarse;
 /// Asks getrusage about the calling thread.
-pub(crate) const THREAD_USAGE: c_int = libc::RUSAGE_THREAD;
+pub const THREAD_USAGE: c_int = libc::RUSAGE_THREAD;
 pub(super) const HUNG_UP: PollFlags = PollFlags::RDHUP;
 
 /// The UUID that the system draws at each boot.
@@ -34,7 +34,7 @@ pub fn resident_bytes() -> Option<u64> {
 }
 
 /// The machine's memory. Unlike sysconf, this file shows the limit of an LXC container.
-pub(crate) fn machine_bytes() -> Option<u64> {
+pub fn machine_bytes() -> Option<u64> {
     bytes_in("/proc/meminfo", "MemTotal:")
 }
 
@@ -65,7 +65,7 @@ pub(crate) unsafe fn remap(block: *mut c_void, old: usize, new: usize) -> *mut c
 }
 
 /// The address of a socket that has a name, but no file.
-pub(crate) fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
+pub fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)
 }
 

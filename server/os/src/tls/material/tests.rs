@@ -5,7 +5,7 @@ use std::path::Path;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
 use super::{Material, files};
-use crate::config::tls::{AuthClients, TlsSettings};
+use crate::tls::{AuthClients, TlsSettings};
 
 /// A certificate from `openssl x509 -req` without extensions, like the test certificates of old versions of Redis.
 const VERSION_1: &str = "\

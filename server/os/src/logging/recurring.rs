@@ -91,7 +91,7 @@ impl Recurring {
 mod tests {
     use super::super::tests::logged;
     use super::*;
-    use crate::config::LogLevel;
+    use crate::logging::LogLevel;
 
     static TROUBLES: Recurring = Recurring::new();
 

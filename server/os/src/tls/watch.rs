@@ -5,10 +5,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use super::{Tls, material};
-use crate::config::Config;
-use crate::config::tls::TlsSettings;
-use crate::os::beat;
+use super::{Tls, TlsSettings, material};
+use crate::beat;
 
 /// The time between two checks of the files.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -37,12 +35,12 @@ fn stamps(settings: &TlsSettings) -> Vec<Stamp> {
 
 /// Polls the files, and reloads them when they change. A certificate and its key are two files: until they match, the old configuration
 /// stays in force.
-pub async fn keep_current(tls: &Tls, config: &Config) -> Infallible {
-    let mut settings = config.load().tls.clone();
+pub async fn keep_current(tls: &Tls, configured: impl Fn() -> TlsSettings) -> Infallible {
+    let mut settings = configured();
     let mut seen = stamps(&settings);
     loop {
         beat::next(INTERVAL).await;
-        let current = config.load().tls.clone();
+        let current = configured();
         let now = stamps(&current);
         if now == seen {
             continue;

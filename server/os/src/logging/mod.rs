@@ -15,24 +15,46 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::{Layer as _, Registry, reload};
 
-use crate::config::{Config, LogLevel, Settings};
 pub use recurring::Recurring;
 
-/// Starts logging for the process, and lets CONFIG SET loglevel change it.
+/// The least important message that is logged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LogLevel {
+    /// Everything, for development.
+    Debug,
+    /// Details that are rarely useful.
+    Verbose,
+    /// What an operator wants to see.
+    #[default]
+    Notice,
+    /// Only what needs attention.
+    Warning,
+    /// No message at all.
+    Nothing,
+}
+
+/// Changes the level of the running log.
+pub struct LevelSwitch(LevelHandle);
+
+impl LevelSwitch {
+    /// Logs from now on only messages of this level and above.
+    pub fn set(&self, level: LogLevel) -> Result<(), String> {
+        self.0
+            .reload(filter(level))
+            .map_err(|error| error.to_string())
+    }
+}
+
+/// Starts logging for the process, to standard output if `logfile` is empty.
 ///
 /// An error says which file cannot be written.
-pub fn start(config: &Config) -> Result<(), String> {
-    let settings = config.load();
-    let output = LogOutput::open(&settings)?;
-    let (subscriber, level) = subscriber(&settings, output.clone());
+pub fn start(level: LogLevel, logfile: &str) -> Result<LevelSwitch, String> {
+    let output = LogOutput::open(logfile)?;
+    let colours = logfile.is_empty() && io::stdout().is_terminal();
+    let (subscriber, handle) = subscriber(level, colours, output.clone());
     tracing::subscriber::set_global_default(subscriber).map_err(|error| error.to_string())?;
     OUTPUT.get_or_init(|| output);
-    config.on_set("loglevel", move |settings| {
-        level
-            .reload(filter(settings.loglevel))
-            .map_err(|error| error.to_string())
-    });
-    Ok(())
+    Ok(LevelSwitch(handle))
 }
 
 /// Joins ids or names for a sentence: `1, 2, 3`.
@@ -69,10 +91,10 @@ pub fn printable(text: &str) -> String {
 static OUTPUT: OnceLock<LogOutput> = OnceLock::new();
 
 /// Reopens `logfile`, which log rotation may have renamed. After an error the old file stays in use.
-pub fn reopen(settings: &Settings) -> Result<(), String> {
+pub fn reopen(logfile: &str) -> Result<(), String> {
     match OUTPUT.get() {
         Some(LogOutput::File(current)) => {
-            current.store(Arc::new(open(settings)?));
+            current.store(Arc::new(open(logfile)?));
             Ok(())
         }
         _ => Ok(()),
@@ -82,7 +104,8 @@ pub fn reopen(settings: &Settings) -> Result<(), String> {
 type LevelHandle = reload::Handle<LevelFilter, Registry>;
 
 fn subscriber<W>(
-    settings: &Settings,
+    level: LogLevel,
+    colours: bool,
     writer: W,
 ) -> (
     impl tracing::Subscriber + Send + Sync + 'static,
@@ -91,8 +114,7 @@ fn subscriber<W>(
 where
     W: for<'w> MakeWriter<'w> + Send + Sync + 'static,
 {
-    let (level, handle) = reload::Layer::new(filter(settings.loglevel));
-    let colours = settings.logfile.is_empty() && io::stdout().is_terminal();
+    let (level, handle) = reload::Layer::new(filter(level));
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(writer)
         .with_ansi(colours)
@@ -126,20 +148,17 @@ enum LogOutput {
 }
 
 impl LogOutput {
-    fn open(settings: &Settings) -> Result<Self, String> {
-        if settings.logfile.is_empty() {
+    fn open(logfile: &str) -> Result<Self, String> {
+        if logfile.is_empty() {
             return Ok(Self::Stdout);
         }
-        Ok(Self::File(Arc::new(ArcSwap::from_pointee(open(settings)?))))
+        Ok(Self::File(Arc::new(ArcSwap::from_pointee(open(logfile)?))))
     }
 }
 
-fn open(settings: &Settings) -> Result<File, String> {
-    let file = OpenOptions::new()
-        .create(true)
-        .append(true)
-        .open(&settings.logfile);
-    file.map_err(|error| format!("logfile {}: {error}", settings.logfile))
+fn open(logfile: &str) -> Result<File, String> {
+    let file = OpenOptions::new().create(true).append(true).open(logfile);
+    file.map_err(|error| format!("logfile {logfile}: {error}"))
 }
 
 impl<'w> MakeWriter<'w> for LogOutput {
@@ -198,12 +217,7 @@ mod tests {
 
     pub(super) fn logged(level: LogLevel, act: impl FnOnce(&LevelHandle)) -> String {
         let lines = Lines::default();
-        let settings = Settings {
-            loglevel: level,
-            logfile: "captured".to_owned(),
-            ..Settings::default()
-        };
-        let (subscriber, handle) = subscriber(&settings, lines.clone());
+        let (subscriber, handle) = subscriber(level, false, lines.clone());
         tracing::subscriber::with_default(subscriber, || act(&handle));
         String::from_utf8(lines.0.lock().clone()).expect("UTF-8")
     }
@@ -230,12 +244,12 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("log");
         std::fs::write(&path, "before\n").expect("written");
-        let logfile = path.to_str().expect("UTF-8").to_owned();
-        let settings = Settings {
-            logfile,
-            ..Settings::default()
-        };
-        let (subscriber, _) = subscriber(&settings, LogOutput::open(&settings).expect("opened"));
+        let logfile = path.to_str().expect("UTF-8");
+        let (subscriber, _) = subscriber(
+            LogLevel::Notice,
+            false,
+            LogOutput::open(logfile).expect("opened"),
+        );
         tracing::subscriber::with_default(subscriber, || tracing::info!("after"));
         let text = std::fs::read_to_string(&path).expect("read");
         assert!(
@@ -243,10 +257,9 @@ mod tests {
             "{text}"
         );
 
-        let settings = Settings {
-            logfile: "/nonexistent/log".to_owned(),
-            ..Settings::default()
-        };
-        assert!(LogOutput::open(&settings).is_err_and(|error| error.contains("/nonexistent/log")));
+        assert!(
+            LogOutput::open("/nonexistent/log")
+                .is_err_and(|error| error.contains("/nonexistent/log"))
+        );
     }
 }

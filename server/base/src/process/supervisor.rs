@@ -11,9 +11,9 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
 use std::time::Duration;
 
+use os::system::abstract_address;
 use tokio::time::interval;
 
-use super::system::abstract_address;
 use crate::config::Settings;
 use crate::config::settings::Supervised;
 

@@ -18,7 +18,7 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedP
 use super::sessions::Sessions;
 use super::verify::AnyName;
 use super::{reasons, suites};
-use crate::config::tls::{AuthClients, TlsSettings};
+use crate::tls::{AuthClients, TlsSettings};
 
 /// How an encrypted private key begins.
 const ENCRYPTED: &str = "ENCRYPTED";

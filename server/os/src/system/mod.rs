@@ -1,7 +1,7 @@
-//! All that differs between Linux and macOS. It uses nothing else of this crate, so every folder may use it.
+//! All that differs between Linux and macOS.
 //!
 //! Linux is for production. macOS is for development, and gets plain substitutes. Those in `portable` run on Linux too, where the tests
-//! compare them with the originals. The crate `storage` lies below this one, and has its own substitutes.
+//! compare them with the originals. The crate `storage` does not depend on this one, and has its own substitutes.
 
 #[cfg(target_os = "linux")]
 mod epoll;
@@ -19,8 +19,9 @@ use macos as native;
 #[cfg(not(any(target_os = "linux", target_os = "macos")))]
 compile_error!("TinyKV needs Linux or macOS. Use its container image or a virtual machine");
 
+pub(crate) use native::remap;
 pub use native::{BOOT_CLOCK, boot_id, input_from_memory, refuse_huge_pages, resident_bytes};
-pub(crate) use native::{COARSE_CLOCK, THREAD_USAGE, abstract_address, machine_bytes, remap};
+pub use native::{COARSE_CLOCK, THREAD_USAGE, abstract_address, machine_bytes};
 
 use std::os::fd::BorrowedFd;
 

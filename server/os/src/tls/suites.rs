@@ -5,7 +5,7 @@ use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{CipherSuite, SupportedCipherSuite, SupportedProtocolVersion};
 
 use super::material::Error;
-use crate::config::tls::TlsSettings;
+use crate::tls::TlsSettings;
 
 const TLS12_NAMES: &[(&str, CipherSuite)] = &[
     (

@@ -19,7 +19,12 @@ pub(super) async fn until_closed(socket: BorrowedFd<'_>) -> io::Result<()> {
     Ok(())
 }
 
-pub(crate) fn machine_bytes() -> Option<u64> {
+/// The machine's memory.
+#[cfg_attr(
+    target_os = "linux",
+    expect(unreachable_pub, reason = "only the tests use it here")
+)]
+pub fn machine_bytes() -> Option<u64> {
     // SAFETY: sysconf only returns a number.
     let read = |name| u64::try_from(unsafe { libc::sysconf(name) }).ok();
     read(libc::_SC_PHYS_PAGES)?.checked_mul(read(libc::_SC_PAGESIZE)?)

@@ -1,0 +1,8 @@
+//! The server process as it is configured: its start and stop, directories, open files, supervisor and versions.
+
+pub mod bootstrap;
+pub mod folders;
+pub mod open_files;
+pub mod privacy;
+pub mod supervisor;
+pub mod version;

@@ -1,0 +1,25 @@
+//! The server's interface to the operating system.
+//!
+//! This crate knows nothing about commands, data or directives, and depends on no other TinyKV crate except `resp`. All crates from `base`
+//! and `transport` upwards use it.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | [`allocator`] | The memory allocator, and returning free memory to the operating system |
+//! | [`beat`] | Periodic timers that wake up together |
+//! | [`cpu`] | The CPU time of threads and of the process |
+//! | [`logging`] | The log, and rate limits for recurring warnings |
+//! | [`mailbox`], [`notifier`] | Delivering results to another thread, and waking it up |
+//! | [`outbound`] | A client for other Redis servers |
+//! | [`system`] | All code that differs between Linux and macOS |
+//! | [`tls`] | TLS for clients and for connections between nodes |
+
+pub mod allocator;
+pub mod beat;
+pub mod cpu;
+pub mod logging;
+pub mod mailbox;
+pub mod notifier;
+pub mod outbound;
+pub mod system;
+pub mod tls;
