@@ -14,7 +14,6 @@ use benches::{NOW_MS, VALUE, draws, open};
 use bytes::{Bytes, BytesMut};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use keyspace::dataset::RECORD_FORMAT;
-use machine::{Machine, framing};
 use os::allocator::Mimalloc;
 use parking_lot::RwLock;
 use prost::Message;
@@ -22,6 +21,7 @@ use raftstore::clock::Now;
 use raftstore::{
     ApplyTask, Lease, Outbox, Peer, PeerConfig, Proposal, SharedLimits, SharedPriority,
 };
+use state_machine::{Machine, framing};
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engine, Engines};

@@ -1,6 +1,6 @@
 //! Shared fixtures for the microbenchmarks in `benches/benches`.
 //!
-//! The microbenchmarks measure parts of `resp`, `storage`, `machine` and `raftstore` within one process. No production crate depends on
+//! The microbenchmarks measure parts of `resp`, `storage`, `state_machine` and `raftstore` within one process. No production crate depends on
 //! this library. It provides:
 //!
 //! - Keys and values of the same form as in the comparison with redis-server: [`key`], [`draws`] and [`VALUE`].

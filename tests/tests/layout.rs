@@ -317,9 +317,9 @@ fn the_lower_crates_do_not_know_the_rest() {
         ("server/os", &["storage", "keyspace", "commands"][..]),
         (
             "server/transport",
-            &["keyspace", "commands", "base", "machine", "raftstore"][..],
+            &["keyspace", "commands", "base", "state_machine", "raftstore"][..],
         ),
-        ("server/machine", &["transport", "raft"][..]),
+        ("server/state_machine", &["transport", "raft"][..]),
         ("server/raftstore", &["transport"][..]),
     ] {
         let manifest =

@@ -1,6 +1,6 @@
 //! The data commands of Redis, such as GET, HSET and XADD: their metadata, handlers and documentation.
 //!
-//! This crate builds on `storage` for the data types, `resp` for replies, `lua` for scripts and `search` for search indexes. `machine` runs
+//! This crate builds on `storage` for the data types, `resp` for replies, `lua` for scripts and `search` for search indexes. `state_machine` runs
 //! the handlers, and `modules` adds more command families through [`Families`]. Connection commands are in `node`, and admin commands are
 //! in `ops`.
 //!

@@ -3,7 +3,7 @@
 //!
 //! Each replica executes a script itself, so all replicas must get the same result. The work of a script is therefore limited by *fuel*, a
 //! count of the work done, instead of by time. Within the workspace, this crate depends only on `resp`. It is used by `commands` and by
-//! `machine`, which runs the scripts. [`Lua`] compiles and runs a [`Script`], and the script calls Redis commands through a [`Host`].
+//! `state_machine`, which runs the scripts. [`Lua`] compiles and runs a [`Script`], and the script calls Redis commands through a [`Host`].
 //!
 //! ```
 //! use lua::{Ending, Host, LogLevel, Lua, Run, Stop};

@@ -3,7 +3,7 @@
 //!
 //! A *Region* is a shard with its own Raft group, and a [`Peer`] is the replica of a Region on this node. A node has a Peer for every
 //! Region, unless `shard-replicas` is set. `node` submits requests through the [`RaftRouter`]. This crate persists the log with `storage`,
-//! executes entries with `machine`, and sends messages through the [`StoreTransport`] trait.
+//! executes entries with `state_machine`, and sends messages through the [`StoreTransport`] trait.
 //!
 //! | Module | Contents |
 //! |---|---|

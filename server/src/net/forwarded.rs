@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use machine::{QuestionKind, RequestKind};
 use node::health::report::{self, Topic};
 use node::region::failure::to_forward_error;
 use node::rpc::marks::{
@@ -10,6 +9,7 @@ use node::rpc::marks::{
 };
 use node::rpc::remote::RegionCall;
 use node::services::{Shared, clients, feeds, pubsub, remote_snapshots, settings, users};
+use state_machine::{QuestionKind, RequestKind};
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::Request;
 use transport::{ForwardError, ForwardReply, ForwardResult, LinkRoom};

@@ -9,13 +9,13 @@ use base::session::Client;
 use bytes::{Buf, BytesMut};
 use commands::number::parse_i64;
 use futures_util::future::LocalBoxFuture;
-use machine::backlog::BacklogReader;
 use node::client::permissions::until_deliverable;
 use node::client::read_ahead::Socket;
 use node::client::runner::{note_received, note_sent};
 use node::services::Shared;
 use ops::admin::sync;
 use resp::{Limits, Request, RequestParser};
+use state_machine::backlog::BacklogReader;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 

@@ -11,7 +11,6 @@ use base::insight::{Insight, LatencyEvent};
 use base::process::folders;
 use base::process::{open_files, privacy};
 use keyspace::dataset::{Dataset, DatasetOptions, FlushedRecords, RECORD_FORMAT};
-use machine::Machine;
 use node::services::cache;
 use ops::cluster::directory::{self, Contents};
 use ops::cluster::identity;
@@ -20,6 +19,7 @@ use raftstore::{
     LogPin, OpenDataset, PeerConfig, ReadLeases, RegionThreads, SharedIdentity, SharedLimits,
     SharedPriority, StoreOptions, StoreThread, UpgradeHold, boot,
 };
+use state_machine::Machine;
 use storage::dirs;
 use storage::engine::lsm::{LsmEngine, LsmOptions, SharedCache};
 use storage::engine::reserve::Reserve;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use base::process::bootstrap::stop_signal;
 use base::process::supervisor;
 use futures_util::future::join_all;
-use machine::KeyState;
 use node::region::Region;
 use node::services::{Shared, clients};
 use node::store::StopMode;
 use raftstore::{Role, region_span};
+use state_machine::KeyState;
 use storage::ids::StoreId;
 use tracing::Instrument;
 

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use keyspace::dataset::{Dataset, DatasetOptions};
-use machine::{Call, Machine, framing};
 use parking_lot::RwLock;
 use prost::Message;
 use resp::Frame;
+use state_machine::{Call, Machine, framing};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{FIRST_REGION, LogIndex, Term};
 use storage::level::{CHECKED_BLOOM_ITEMS, Level, MODULES, SAFEGUARDS};

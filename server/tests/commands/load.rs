@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use keyspace::types::Limits;
-use machine::Call;
 use proptest::prelude::{BoxedStrategy, Rng, Strategy};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use state_machine::Call;
 use storage::level;
 use storage::proto::command::{RaftCmdRequest, Request, RequestHeader};
 

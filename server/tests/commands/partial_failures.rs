@@ -1,8 +1,8 @@
 //! A write of a Redis primary that fails in part stops the link, whatever the shape of its reply.
 
 use bytes::BytesMut;
-use machine::framing;
 use resp::Frame;
+use state_machine::framing;
 use storage::ids::FIRST_REGION;
 use storage::level::{Level, PARTIAL_FAILURES};
 use storage::proto::command::{PrimaryAction, ReplicationEntry, Request};

@@ -8,9 +8,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use machine::{Call, Machine, Reach, RegionEvent, framing};
 use parking_lot::RwLock;
 use prost::Message;
+use state_machine::{Call, Machine, Reach, RegionEvent, framing};
 
 use keyspace::dataset::{Dataset, HeldSource, KeyEvent, MISSED, Participants, PrivateDataset};
 use keyspace::types::Kind;

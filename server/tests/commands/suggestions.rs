@@ -1,6 +1,6 @@
 //! Suggestions and documents before their level, and what they cost a script.
 
-use machine::Call;
+use state_machine::Call;
 use storage::level::{SEARCH, SEARCH_PAGES};
 
 use super::cluster::{Cluster, Mode};

@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use commands::script::keeps_to_declared_keys;
-use machine::{Call, Reach, framing, is_undone};
 use node::route::shard_request;
+use state_machine::{Call, Reach, framing, is_undone};
 use storage::ids::FIRST_REGION;
 use storage::level::{self, Level};
 use storage::proto::command::{RaftCmdRequest, Request, Transaction};

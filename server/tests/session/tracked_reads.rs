@@ -118,7 +118,7 @@ fn the_examples_cover_all_commands_that_read_keys() {
     let examples = READS.iter().flat_map(|(_, reads)| *reads);
     let covered = examples.map(|read| {
         let args: Vec<&[u8]> = read.split(' ').map(str::as_bytes).collect();
-        let call = machine::Call::find(&args);
+        let call = state_machine::Call::find(&args);
         call.expect("a data command").command.spec.name
     });
     assert_eq!(covered.collect::<BTreeSet<_>>(), all);

@@ -99,7 +99,7 @@ pub struct Request {
     /// 2 or 3
     #[prost(uint32, tag = "2")]
     pub protocol: u32,
-    /// framing: machine::framing
+    /// framing: state_machine::framing
     #[prost(bytes = "bytes", tag = "3")]
     pub commands: ::prost::bytes::Bytes,
     /// CLIENT NO-TOUCH: its commands do not count as key accesses
@@ -215,7 +215,7 @@ pub struct Request {
     /// the leader proposes nothing for this time; 0 resumes. Never in the log
     #[prost(uint32, optional, tag = "70")]
     pub stop_ms: ::core::option::Option<u32>,
-    /// rename-command for its scripts: see machine::script::renames
+    /// rename-command for its scripts: see state_machine::script::renames
     #[prost(bytes = "bytes", tag = "101")]
     pub renames: ::prost::bytes::Bytes,
     /// of a blocking command: `user` was allowed to run it with these users. 0: not known
@@ -469,7 +469,7 @@ pub struct Selected {
     pub db: u32,
 }
 /// The node that a client is connected to. `number` identifies the request on that node. The request may be appended only in `term`. A node
-/// without a replica names a forwarding session (`forward_session`), and the replicas keep the response: see machine::request::kept_replies.
+/// without a replica names a forwarding session (`forward_session`), and the replicas keep the response: see state_machine::request::kept_replies.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Origin {
     #[prost(uint64, tag = "1")]
@@ -614,7 +614,7 @@ pub struct RaftCmdResponse {
     /// of its entry, if the request named a forwarding session
     #[prost(uint64, tag = "11")]
     pub index: u64,
-    /// nothing was executed, because the entry was full: see machine::memory::bounds
+    /// nothing was executed, because the entry was full: see state_machine::memory::bounds
     #[prost(bool, tag = "20")]
     pub is_postponed: bool,
     /// if not 0, a batch after `known_batch` may have changed the slots. This is the newest one decided
@@ -818,7 +818,7 @@ pub struct CatchUp {
     #[prost(uint64, tag = "4")]
     pub elapsed_ms: u64,
 }
-/// The actions that REPLICAOF and its link put into the log: see machine::admin::primary.
+/// The actions that REPLICAOF and its link put into the log: see state_machine::admin::primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum PrimaryAction {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::BytesMut;
 use keyspace::dataset::View;
-use machine::{Machine, framing};
+use state_machine::{Machine, framing};
 use storage::ids::DbIndex;
 
 use super::client::{Outcome, push_script};

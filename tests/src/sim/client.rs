@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::BytesMut;
-use machine::framing;
+use state_machine::framing;
 use storage::level::{self, SCRIPTS, TRANSACTIONS};
 use storage::proto::command::{RaftCmdResponse, Request, Transaction};
 

@@ -3,8 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::BytesMut;
-use machine::framing;
 use raftstore::{ClockApart, Proposal};
+use state_machine::framing;
 use storage::ids::StoreId;
 use storage::proto::command::Request;
 

@@ -1,9 +1,9 @@
 //! `memory-only` in the world: the apply worker's part of it, clean stops, and the rules that sabotages break outside the disk.
 
-use machine::KeyState;
 use prost::Message as _;
 use raft::eraftpb::MessageType;
 use raftstore::{ApplyTask, Proposal};
+use state_machine::KeyState;
 use storage::engine::Durability;
 use storage::ids::StoreId;
 use storage::peer_storage::{RESET_CONTEXT, is_stub};

@@ -10,7 +10,6 @@ use keyspace::dataset::{
     Checkpoint, CheckpointDone, Dataset, DatasetOptions, FlushedRecords, RECORD_FORMAT,
 };
 use keyspace::types::Limits;
-use machine::{Machine, PendingRequests, SaveGuard};
 use node::region::replica::Turns;
 use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
@@ -22,6 +21,7 @@ use raftstore::{
 };
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
+use state_machine::{Machine, PendingRequests, SaveGuard};
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engines, Reader as _};
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, PeerId, RegionId, StoreId};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::PendingRequests;
 use node::route::RemoteRegion;
 use node::route::sender::{RequestSender, Route};
 use raftstore::Leadership;
+use state_machine::PendingRequests;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::RaftCmdResponse;
 use transport::ForwardError;

@@ -18,7 +18,7 @@ pub struct WatchReply {
 }
 
 /// Inspects a register as the leader does for WATCH.
-pub(super) fn inspect(machine: &machine::Machine, key: u8) -> WatchReply {
+pub(super) fn inspect(machine: &state_machine::Machine, key: u8) -> WatchReply {
     let dataset = machine.dataset().read();
     let name = key_name(key);
     let watched = dataset.watched(DbIndex(0), name.as_bytes(), dataset.now_ms());

@@ -866,7 +866,7 @@ fn lookup(running: &Running, key: u8) -> Option<u64> {
     lookup_in(&running.machine, key)
 }
 
-pub(super) fn lookup_in(machine: &machine::Machine, key: u8) -> Option<u64> {
+pub(super) fn lookup_in(machine: &state_machine::Machine, key: u8) -> Option<u64> {
     let dataset = machine.dataset().read();
     let view = dataset.view(DbIndex(0), dataset.now_ms());
     let object = view

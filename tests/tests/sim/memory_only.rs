@@ -1,6 +1,6 @@
 //! `memory-only`: what each kind of failure costs, and a sabotage for each invariant of docs/design/memory-only.md.
 
-use machine::KeyState;
+use state_machine::KeyState;
 use storage::proto::command::MemberAction;
 use tests::sim::{Client, Options, Outcome, Sabotage, World, swarm};
 

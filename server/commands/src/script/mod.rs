@@ -1,6 +1,6 @@
 //! EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO SCRIPT FUNCTION.
 //!
-//! The crate `machine` runs the scripts, because a script runs commands. This module has the rows, the arguments, and the scripts that the
+//! The crate `state_machine` runs the scripts, because a script runs commands. This module has the rows, the arguments, and the scripts that the
 //! Region keeps.
 
 mod compiled;

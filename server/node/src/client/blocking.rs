@@ -17,11 +17,11 @@ use std::time::Duration;
 
 use base::session::{ReplyMode, Session};
 use bytes::BytesMut;
-use machine::Call;
-use machine::waits::is_nothing;
 use os::system::{has_hung_up, was_reset};
 use resp::Writer;
 use socket2::SockRef;
+use state_machine::Call;
+use state_machine::waits::is_nothing;
 use storage::level::EXACT_STREAMS;
 use storage::proto::command::RaftCmdResponse;
 use storage::proto::insight::WriteTimes;

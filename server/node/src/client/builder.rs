@@ -11,7 +11,7 @@ use commands::budget::{self, Budget};
 use commands::error::CommandResult;
 use commands::spec::{Flags, Group};
 use commands::traits::Time;
-use machine::{Call, framing};
+use state_machine::{Call, framing};
 use storage::ids::DbIndex;
 use storage::level::{self, Level};
 use storage::proto::command::{Lack, Request};

@@ -4,8 +4,8 @@ use base::session::Session;
 use commands::error::CommandError;
 use commands::spec::DataCommand;
 use commands::spread::{Cover, Spread};
-use machine::Call;
 use smallvec::SmallVec;
+use state_machine::Call;
 
 use super::pipeline::RequestArgs;
 use super::runner::PipelineRunner;

@@ -5,8 +5,8 @@ use std::sync::atomic::{Ordering, fence};
 
 use base::session::{Multi, Session};
 use commands::spec::Flags;
-use machine::{counts_as_write, declares_no_writes};
 use os::system::hang_up;
+use state_machine::{counts_as_write, declares_no_writes};
 use tokio::time::sleep_until;
 
 use super::dispatch::{Dispatch, gate};

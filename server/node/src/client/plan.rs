@@ -1,7 +1,7 @@
 //! MULTI, EXEC and WATCH, as far as they concern data.
 //!
 //! The session queues the commands between MULTI and EXEC. EXEC combines the data commands into one request. The request is executed
-//! atomically ([`machine::transaction`]), or read under one lock if no command writes. [`crate::route::watch`] explains WATCH.
+//! atomically ([`state_machine::transaction`]), or read under one lock if no command writes. [`crate::route::watch`] explains WATCH.
 
 use base::session::{MultiQueue, Session};
 use bytes::Bytes;
@@ -9,7 +9,7 @@ use commands::args::Args;
 use commands::error::CommandError;
 use commands::key::db_index;
 use commands::spec::Flags;
-use machine::Call;
+use state_machine::Call;
 use storage::ids::DbIndex;
 use storage::level::{PUBLISHING_TRANSACTIONS, TRANSACTIONS};
 use storage::proto::command::{Published, Selected, Transaction};

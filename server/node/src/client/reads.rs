@@ -8,8 +8,8 @@ use base::insight::BatchKind;
 use base::notify::tracking::TrackingClient;
 use base::session::ReplyMode;
 use keyspace::dataset::WARM_KEYS;
-use machine::{Caller, Ran, Reach};
 use resp::Writer;
+use state_machine::{Caller, Ran, Reach};
 
 use super::dispatch::{Passed, Row};
 use super::runner::{FLUSH_BYTES, PipelineRunner};
@@ -229,7 +229,7 @@ impl<'c> PipelineRunner<'c> {
                 }
                 return (nth, Obstacle::of(ran, read.call()));
             }
-            if machine::is_undone(&self.out[before..]) {
+            if state_machine::is_undone(&self.out[before..]) {
                 self.out.truncate(before);
                 return (nth, Some(Obstacle::Elsewhere));
             }

@@ -14,7 +14,7 @@ use base::notify::pubsub::Space;
 use base::session::{Session, SessionWatch};
 use commands::error::{CommandError, CommandResult};
 use commands::spec::{DataCommand, DataHandler};
-use machine::shuns_cluster;
+use state_machine::shuns_cluster;
 use storage::ids::{Slot, StoreId};
 use storage::shard::slot_of;
 

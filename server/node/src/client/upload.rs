@@ -4,7 +4,7 @@
 //! for example, the command is sent whole.
 
 use base::session::{Reads, Session};
-use machine::{Call, framing};
+use state_machine::{Call, framing};
 use storage::level::UPLOADS;
 use storage::proto::command::{RaftCmdResponse, Upload};
 

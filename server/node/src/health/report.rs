@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base::insight::hot;
 use base::process::version::TINYKV_VERSION;
-use machine::framing;
+use state_machine::framing;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::Request;
 use storage::proto::insight::{HotSpots, MoveReport, RegionReport, Report, SlowCommand};

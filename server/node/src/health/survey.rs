@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::notify::monitor::{CommandOrigin, Observer};
-use machine::{Call, Reach};
 use parking_lot::Mutex;
+use state_machine::{Call, Reach};
 use storage::shard::slot_of;
 
 use storage::level::UNDONE_SCRIPTS;
@@ -233,7 +233,7 @@ impl SurveyCounts {
             return;
         };
         // A script that crosses Regions is named as its client's command.
-        let crosses = may_cross && !machine::have_one_hash_tag(call.keys());
+        let crosses = may_cross && !state_machine::have_one_hash_tag(call.keys());
         let effect = match reach.atomic() {
             Reach::Slot(slot) if !crosses && call.keys().all(|key| slot_of(key) != slot) => {
                 Some(if is_undone {

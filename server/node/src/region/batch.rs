@@ -3,8 +3,8 @@
 use bytes::{Bytes, BytesMut};
 use commands::spec::Flags;
 use keyspace::rdb;
-use machine::{Call, framing, transaction};
 use raftstore::{Error, Result};
+use state_machine::{Call, framing, transaction};
 use storage::level::{self, Level};
 use storage::proto::command::{Lack, RaftCmdResponse, Request};
 

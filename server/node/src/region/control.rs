@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use commands::error::CommandResult;
 use keyspace::dataset::{Dataset, RECORD_FORMAT};
-use machine::SaveGuard;
 use raftstore::{Error, LogPin};
+use state_machine::SaveGuard;
 use storage::ids::{LogIndex, StoreId, Term};
 use storage::peer_storage::is_stub;
 use storage::peer_storage::read::{is_truncated, stored_entries};

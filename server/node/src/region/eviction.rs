@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use keyspace::dataset::{CacheStatus, Dataset, NodeLimits, Resource};
-use machine::{Eviction, Evictor};
+use state_machine::{Eviction, Evictor};
 use storage::ids::LogIndex;
 use storage::level::SETTINGS;
 use storage::proto::remote::Excess;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use commands::budget::{self, TOO_LARGE_TO_LOAD};
 use commands::error::CommandError;
-use machine::framing;
 use raftstore::HELD_TOO_LONG;
 use resp::{Protocol, Writer};
+use state_machine::framing;
 use storage::ids::StoreId;
 use storage::proto::command::Lack;
 use transport::ForwardError;
@@ -81,7 +81,7 @@ pub enum Refusal {
     Stopping,
     /// Too many commands are waiting.
     Busy,
-    /// A sharded cluster does not allow it: see [`machine::Reach`].
+    /// A sharded cluster does not allow it: see [`state_machine::Reach`].
     Sharded(&'static str),
     /// A command needs whole collections that do not fit into the leader's memory.
     TooLargeToLoad,

@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use machine::Call;
+use state_machine::Call;
 
 use keyspace::dataset::Dataset;
 use keyspace::skew::ClockSkew;

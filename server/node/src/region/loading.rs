@@ -7,8 +7,8 @@ use commands::budget::TOO_LARGE_TO_LOAD;
 
 use keyspace::dataset::{Dataset, Fetched, Headroom, KeyNeed, UnreadKey};
 use keyspace::types::Limits;
-use machine::clearing::Clearing;
-use machine::{Call, Machine, framing};
+use state_machine::clearing::Clearing;
+use state_machine::{Call, Machine, framing};
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
 

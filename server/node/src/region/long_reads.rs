@@ -13,7 +13,7 @@ use commands::error::{CommandError, CommandResult};
 use commands::spec::Group;
 use keyspace::dataset::{Dataset, NotedUses, ReadSnapshot, View};
 use keyspace::types::Kind;
-use machine::{Call, Machine, framing};
+use state_machine::{Call, Machine, framing};
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
 use storage::sum::SumShare;
@@ -203,7 +203,7 @@ fn read(
     let calls = commands.iter().map(|args| Call::of(args));
     let (calls, db) = (
         calls.collect::<storage::Result<Vec<_>>>()?,
-        machine::database(request.db)?,
+        state_machine::database(request.db)?,
     );
     let mut dataset = replica.machine().change();
     if !dataset.shard().accepts(request) {

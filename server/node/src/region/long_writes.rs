@@ -1,4 +1,4 @@
-//! The leader's part in preparing long writes ([`machine::preparation`]).
+//! The leader's part in preparing long writes ([`state_machine::preparation`]).
 //!
 //! A speculative result is void if a source key changes before its entry. So other writes that name a source wait, and speculative
 //! execution begins after the writes under way are executed. Reads go on, and so do writes to all other keys.
@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use machine::Call;
-use machine::preparation::{self, Prepared, Sources};
 use parking_lot::Mutex;
+use state_machine::Call;
+use state_machine::preparation::{self, Prepared, Sources};
 use storage::level::EARLY_DELIVERIES;
 use storage::proto::command::{Request, RequestHeader};
 use tokio::runtime::Handle;

@@ -56,8 +56,8 @@ mod write;
 
 use std::sync::Arc;
 
-use machine::Machine;
 use raftstore::RaftRouter;
+use state_machine::Machine;
 use storage::engine::Engines;
 use storage::ids::RegionId;
 use tokio::sync::watch;

@@ -4,7 +4,7 @@
 //! stop all other readers. After a prefetch, the command finds its record in a cache. The elements of large collections are not prefetched.
 
 use keyspace::dataset::ColdKeys;
-use machine::{Call, Machine, framing};
+use state_machine::{Call, Machine, framing};
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
 

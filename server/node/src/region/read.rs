@@ -11,12 +11,12 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use commands::budget::Budget;
 use keyspace::dataset::{Dataset, WARM_KEYS};
-use machine::{Call, framing, transaction};
 use prost::Message;
 use raftstore::clock::monotonic_ns;
 use raftstore::{Error, Result};
 use resp::Writer;
 use smallvec::SmallVec;
+use state_machine::{Call, framing, transaction};
 use storage::ids::LogIndex;
 use storage::proto::command::{RaftCmdResponse, Request, Transaction, WatchedKey};
 use transport::LinkRoom;
@@ -250,7 +250,7 @@ pub(super) fn run_commands<D: Deref<Target = Dataset>>(
             if has_enough(request, &replies) {
                 break;
             }
-            let mut out = Writer::new(&mut replies, machine::protocol(request.protocol));
+            let mut out = Writer::new(&mut replies, state_machine::protocol(request.protocol));
             if let Some(why) = run_one(reader, &dataset, args, &mut out)? {
                 return Ok(Some(Err(why)));
             }
@@ -271,8 +271,9 @@ fn run_transaction(
     }
     let mut replies = BytesMut::new();
     if asked.begins {
-        let check =
-            |key: &WatchedKey| dataset.watched(machine::database(key.db)?, &key.key, reader.now_ms);
+        let check = |key: &WatchedKey| {
+            dataset.watched(state_machine::database(key.db)?, &key.key, reader.now_ms)
+        };
         let watch_state = Transaction {
             unchanged_up_to: dataset.apply_state().applied_index,
             last_commit: dataset.shard().last_commit(),
@@ -285,7 +286,7 @@ fn run_transaction(
         };
         return Ok(Ok(watch_state.encode_to_vec().into()));
     }
-    let protocol = machine::protocol(request.protocol);
+    let protocol = state_machine::protocol(request.protocol);
     let since = LogIndex(asked.unchanged_up_to);
     if dataset.shard().has_moved_watched_key(asked)
         || dataset.may_have_changed(&asked.watched, since, reader.now_ms)
@@ -315,10 +316,10 @@ fn run_transaction(
             if let Err(error) = budget.check_transaction(replies.len()) {
                 Writer::new(replies, protocol).error(&error.to_string());
             } else {
-                reader.db = machine::database(db)?;
+                reader.db = state_machine::database(db)?;
                 let before = replies.len();
                 *unanswered = run_one(reader, dataset, args, &mut Writer::new(replies, protocol))?;
-                if machine::is_undone(&replies[before..]) {
+                if state_machine::is_undone(&replies[before..]) {
                     // That becomes the reply of the whole transaction, which then goes to the coordinator.
                     replies.copy_within(before.., start.get());
                     replies.truncate(start.get() + replies.len() - before);

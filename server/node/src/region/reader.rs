@@ -6,8 +6,8 @@ use bytes::BytesMut;
 use commands::budget;
 use keyspace::dataset::{Dataset, Fetched, NotedUses, UnreadKey, View};
 use keyspace::skew::ClockSkew;
-use machine::{Call, Caller, LongReadPolicy, Ran, ReadEffects, WARM_FROM};
 use resp::{Protocol, Writer};
+use state_machine::{Call, Caller, LongReadPolicy, Ran, ReadEffects, WARM_FROM};
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
 use storage::random;
@@ -87,7 +87,7 @@ impl<'l> CommandReader<'l> {
                 TrackingClient::new(&region.store.tracking, request.client);
         }
         if !request.renames.is_empty() {
-            reader.effects.renames = machine::Renames::of_request(&request.renames);
+            reader.effects.renames = state_machine::Renames::of_request(&request.renames);
         }
         let users = &region.store.users;
         if users.version() > 0 {
@@ -131,7 +131,7 @@ impl<'l> CommandReader<'l> {
         if commands.len() >= WARM_FROM {
             dataset
                 .view(self.db, self.now_ms)
-                .warm_commands(commands.filter_map(machine::ahead));
+                .warm_commands(commands.filter_map(state_machine::ahead));
         }
     }
 

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use keyspace::types::Limits;
-use machine::Machine;
 use raftstore::Result;
+use state_machine::Machine;
 use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::sync::{Mutex, Semaphore};
 

@@ -3,8 +3,8 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use machine::backlog::Backlog;
 use raftstore::Members;
+use state_machine::backlog::Backlog;
 use storage::ids::FIRST_REGION;
 use storage::proto::store::ClusterSettings;
 use tokio::sync::watch;

@@ -1,6 +1,6 @@
 //! Runs a long script as a read, on a thread of its own, so that it can be killed. A single script is a transaction of one command.
 //!
-//! Other threads run a script only briefly ([`machine`]). One that has neither ended nor written by then restarts here. Its data does not
+//! Other threads run a script only briefly ([`state_machine`]). One that has neither ended nor written by then restarts here. Its data does not
 //! change meanwhile: writers wait, and other readers continue. After `busy-reply-threshold`, clients get a BUSY error.
 //!
 //! | the transaction | its long script |
@@ -17,8 +17,8 @@ use commands::budget::Budget;
 use commands::script::NamedBy;
 use commands::spec::DataHandler;
 use keyspace::dataset::Dataset;
-use machine::{Call, LongRead, LongReadPolicy, Ran, transaction};
 use resp::Writer;
+use state_machine::{Call, LongRead, LongReadPolicy, Ran, transaction};
 use storage::ids::LogIndex;
 use storage::proto::command::Request;
 
@@ -49,7 +49,7 @@ pub(super) fn any_is_long(replica: &impl Replica, request: &Request) -> storage:
         let (db, args) = command?;
         if let Some(call) = Call::find(&args).filter(Call::runs_script) {
             let mut reader = replica.reader(request, OnDisk::REFUSED);
-            reader.db = machine::database(db)?;
+            reader.db = state_machine::database(db)?;
             if reader.dry_run(&replica.machine().dataset().read(), call)? == Ran::TakesLong {
                 return Ok(true);
             }
@@ -86,7 +86,7 @@ struct Trial<'t> {
 impl Trial<'_> {
     fn command(&mut self, db: u32, args: &[&[u8]]) -> storage::Result<()> {
         let (call, dataset, reader) = (Call::of(args)?, self.dataset, &mut self.reader);
-        reader.db = machine::database(db)?;
+        reader.db = state_machine::database(db)?;
         let budget = Budget::new(dataset.limits().command_max_bytes);
         if budget.check_transaction(self.replies.len()).is_err() {
             // The entry decides which commands are refused.
@@ -119,7 +119,10 @@ fn run(replica: &impl Replica, request: &mut Request) -> storage::Result<Option<
     // This may take the lock.
     let policy = LongReadPolicy {
         long_run: machine.long_run(),
-        fuel_in_entry: machine::most_fuel(machine.level(), replica.limits().script_max_work_ms),
+        fuel_in_entry: state_machine::most_fuel(
+            machine.level(),
+            replica.limits().script_max_work_ms,
+        ),
         is_bounded: false,
     };
     let run = policy
@@ -136,7 +139,7 @@ fn run(replica: &impl Replica, request: &mut Request) -> storage::Result<Option<
         policy,
         reader: replica.reader(request, OnDisk::default()),
         replies: BytesMut::new(),
-        protocol: machine::protocol(request.protocol),
+        protocol: state_machine::protocol(request.protocol),
         must_write: false,
         position: 0,
         killed: Vec::new(),

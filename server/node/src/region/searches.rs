@@ -16,10 +16,10 @@ use commands::search::access::{Hold, LONG_SEARCH, Reading};
 use commands::search::contents::{self, Lag};
 use commands::search::{Command, Keys, Lexicon, find, timed_out};
 use keyspace::dataset::{Dataset, Resource, SearchIndex};
-use machine::{Call, framing};
 use parking_lot::RwLockReadGuard;
 use resp::Writer;
 use search::{Document, Error, Source, SynonymGroup, Words};
+use state_machine::{Call, framing};
 use storage::level::SEARCH_PAGES;
 use storage::proto::command::Request;
 
@@ -53,7 +53,7 @@ pub(super) fn has_search(request: &Request) -> bool {
 pub(super) fn run(region: &Region, request: &Request, began: Instant) -> Option<Bytes> {
     let (args, mut replies) = (first_command(&request.commands), BytesMut::new());
     let reader = CommandReader::of(region, request, OnDisk::REFUSED);
-    let out = &mut Writer::new(&mut replies, machine::protocol(request.protocol));
+    let out = &mut Writer::new(&mut replies, state_machine::protocol(request.protocol));
     let is_alone =
         request.transaction.is_none() && framing::iter(&request.commands).nth(1).is_none();
     if !is_alone || Command::verb_of(args[0]).is_none() {

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use keyspace::dataset::Resident;
-use machine::Machine;
 use parking_lot::Mutex;
+use state_machine::Machine;
 use storage::ids::{LogIndex, RegionId, Slot, StoreId};
 use storage::peer_storage::bootstrap;
 use storage::proto::command::Request;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keyspace::dataset::Dataset;
-use machine::{EventQueue, LongRun, MemoryOnlyStatus, PendingRequests};
 use parking_lot::RwLockReadGuard;
 use raftstore::{Leadership, Status};
+use state_machine::{EventQueue, LongRun, MemoryOnlyStatus, PendingRequests};
 use storage::ids::{LogIndex, StoreId};
 use storage::level::Level;
 use storage::proto::command::{Lack, RaftCmdResponse};

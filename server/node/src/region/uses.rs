@@ -22,10 +22,10 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use keyspace::dataset::{NotedUses, WARM_KEYS};
-use machine::framing;
 use os::beat;
 use os::logging::Recurring;
 use parking_lot::Mutex;
+use state_machine::framing;
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::proto::command::Request;
 use tokio::sync::Notify;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use commands::waiting::Ready;
-use machine::waits::{self, Pop, Waited};
 use raftstore::clock::monotonic_ns;
 use raftstore::{Error, Proposal};
+use state_machine::waits::{self, Pop, Waited};
 use storage::ids::StoreId;
 use storage::level::WAITS;
 use storage::proto::command::{Origin, RaftCmdResponse, RequestHeader, Waiting};

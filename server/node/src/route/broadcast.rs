@@ -13,8 +13,8 @@ use commands::scan;
 use commands::spread::Cover;
 use futures_util::future::{join_all, try_join_all};
 use keyspace::dataset::{first_cursor, slot_of_cursor};
-use machine::Call;
 use resp::{Protocol, Writer};
+use state_machine::Call;
 use storage::ids::{RegionId, Slot};
 use storage::proto::shard::SlotRange;
 use storage::random;
@@ -89,7 +89,7 @@ impl Regions {
             left,
         };
         let mut reply = BytesMut::new();
-        let out = &mut Writer::new(&mut reply, machine::protocol(batch.request.protocol));
+        let out = &mut Writer::new(&mut reply, state_machine::protocol(batch.request.protocol));
         let outcome = match cover {
             Cover::Keys => broadcast.keys(out).await,
             Cover::Query => return respond(broadcast.query().await),
@@ -180,7 +180,7 @@ impl Broadcast<'_> {
                 rows.extend(keys_among(reply, slots));
             }
             rows.sort_by_key(|row| key_of(row));
-            let out = &mut Writer::new(&mut reply, machine::protocol(request.protocol));
+            let out = &mut Writer::new(&mut reply, state_machine::protocol(request.protocol));
             (query.merge)(&first_command(&request.commands), &rows, budget, out)?;
             Ok(reply.freeze())
         };

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use base::session::Reads;
 use futures_util::future::{BoxFuture, OptionFuture};
-use machine::{Call, framing};
 use raftstore::Status;
 use raftstore::clock::monotonic_ns;
+use state_machine::{Call, framing};
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::level::{CROSS_REGION, UNDONE_SCRIPTS};
 use storage::proto::command::Request;

@@ -161,7 +161,10 @@ impl<'s> Flush<'s> {
 
     fn done(&self) -> FlushAction {
         let mut reply = BytesMut::new();
-        let out = &mut Writer::new(&mut reply, machine::protocol(self.batch.request.protocol));
+        let out = &mut Writer::new(
+            &mut reply,
+            state_machine::protocol(self.batch.request.protocol),
+        );
         write_joined(
             Join::Pairs,
             true,

@@ -46,7 +46,7 @@ use std::time::Duration;
 use base::session::Reads;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::{LocalBoxFuture, join_all};
-use machine::{RequestKind, framing};
+use state_machine::{RequestKind, framing};
 use storage::ids::{FIRST_REGION, StoreId};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, Request};

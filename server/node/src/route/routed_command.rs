@@ -5,7 +5,7 @@ use std::ops::Range;
 use commands::script::NamedBy;
 use commands::spec::DataHandler;
 use commands::spread::Join;
-use machine::{Call, Reach, framing};
+use state_machine::{Call, Reach, framing};
 use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::proto::command::Transaction;
 use storage::shard::commit::COORDINATOR_SLOT;

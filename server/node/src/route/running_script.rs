@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use commands::error::CommandResult;
 use commands::script::Kept;
-use machine::framing;
 use resp::Writer;
+use state_machine::framing;
 use storage::proto::command::Request;
 use tokio::time::timeout;
 
@@ -76,7 +76,7 @@ impl Regions {
 /// Answers SCRIPT KILL and related commands from this node's state.
 fn answer_here(region: &Region, request: &Request) -> BytesMut {
     let mut reply = BytesMut::new();
-    let mut out = Writer::new(&mut reply, machine::protocol(request.protocol));
+    let mut out = Writer::new(&mut reply, state_machine::protocol(request.protocol));
     let args = framing::iter(&request.commands).next();
     let Some(Ok(args)) = args else {
         return reply;

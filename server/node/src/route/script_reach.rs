@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use commands::script::{self, NamedBy, Program};
 use commands::spec::DataHandler;
-use machine::Call;
 use raftstore::clock::monotonic_ns;
 use siphasher::sip::SipHasher13;
+use state_machine::Call;
 use storage::shard::slot_of;
 
 use super::Regions;
@@ -69,7 +69,7 @@ fn recent(hash: u64, call: Call<'_>) -> u64 {
 impl Regions {
     /// Whether a script is expected to use only keys of one slot, if it declares no others.
     pub(super) fn keeps_to_its_slot(&self, call: Call<'_>) -> bool {
-        let has_tag = machine::have_one_hash_tag(call.keys());
+        let has_tag = state_machine::have_one_hash_tag(call.keys());
         let has_undone_any = self.reach_cache.has_undone_any.load(Ordering::Relaxed);
         if has_tag && !has_undone_any {
             return true;
@@ -139,7 +139,7 @@ impl Regions {
         let source = self
             .each()
             .iter()
-            .find_map(|it| machine::source_of(&it.memory(), program, name));
+            .find_map(|it| state_machine::source_of(&it.memory(), program, name));
         // Another node may know more, so a script that is missing here is in doubt.
         source.is_some_and(|source| self.reach_cache.of_texts.check(hash, &source, is_library))
     }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use machine::framing;
 use raftstore::Proposal;
 use raftstore::clock::monotonic_ns;
 use resp::Writer;
+use state_machine::framing;
 use storage::ids::{RegionId, StoreId};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, Request};
@@ -143,7 +143,7 @@ impl Regions {
             None => framing::iter(&request.commands).count(),
         };
         let mut refused = BytesMut::new();
-        let mut out = Writer::new(&mut refused, machine::protocol(request.protocol));
+        let mut out = Writer::new(&mut refused, state_machine::protocol(request.protocol));
         (0..replies).for_each(|_| out.error(&error.to_string()));
         Some(refused.freeze())
     }

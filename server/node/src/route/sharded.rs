@@ -7,8 +7,8 @@ use base::session::Reads;
 use bytes::Bytes;
 use commands::error::CommandError;
 use futures_util::future::{join_all, try_join_all};
-use machine::{Call, Reach};
 use smallvec::SmallVec;
+use state_machine::{Call, Reach};
 use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::proto::command::RaftCmdResponse;
 use storage::shard::Slots;
@@ -179,7 +179,7 @@ impl Regions {
             Some(answer) => answer?,
             None => Box::pin(self.send(batch, Destination::Slot(slot), reads)).await?,
         };
-        if machine::is_undone(&response.replies) && self.may_cross_regions() {
+        if state_machine::is_undone(&response.replies) && self.may_cross_regions() {
             routed_command::note_script_runs(&batch.request.commands, true, self);
             return Box::pin(self.run_divided(batch, reads, batch.properties.follows_links)).await;
         }

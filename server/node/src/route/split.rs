@@ -22,9 +22,9 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use commands::spread::{Cover, Join};
-use machine::{Reach, framing};
 use resp::Writer;
 use smallvec::{SmallVec, smallvec};
+use state_machine::{Reach, framing};
 use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::level::CROSS_REGION;
 use storage::proto::command::{RaftCmdResponse, Request};
@@ -228,7 +228,7 @@ impl BatchSplit {
                 continue;
             }
             let reply = self.reply_of(item);
-            let is_undone = machine::is_undone(reply) && !item.crosses;
+            let is_undone = state_machine::is_undone(reply) && !item.crosses;
             let is_in_doubt = self.ends_in_doubt && item.command + 1 == self.fan_out.end;
             if is_undone || (is_in_doubt && !reply.starts_with(b"-NOSCRIPT")) {
                 routed_command::note_script_runs(self.commands(item.command), is_undone, node);
@@ -558,7 +558,10 @@ impl BatchSplit {
     fn end_fan_out(&mut self) {
         self.replies
             .reserve(self.answers.iter().map(Bytes::len).sum());
-        let mut out = Writer::new(&mut self.replies, machine::protocol(self.request.protocol));
+        let mut out = Writer::new(
+            &mut self.replies,
+            state_machine::protocol(self.request.protocol),
+        );
         for items in self.items.chunk_by(|a, b| a.command == b.command) {
             let own = items
                 .iter()

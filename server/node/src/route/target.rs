@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use machine::PendingRequests;
 use raftstore::Leadership;
+use state_machine::PendingRequests;
 use storage::ids::{RegionId, StoreId, Term};
 use storage::proto::command::RaftCmdResponse;
 

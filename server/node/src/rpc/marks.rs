@@ -1,13 +1,13 @@
 //! The mark of each kind of question in `Request`, and the bytes of its answer. Older versions read both, so neither may change.
 //!
-//! [`machine::RequestKind`] recognises the marks, because it must keep questions out of the log. A cut's question is a proposal, which
+//! [`state_machine::RequestKind`] recognises the marks, because it must keep questions out of the log. A cut's question is a proposal, which
 //! [`raftstore::cut`] makes and answers.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use keyspace::dataset::StoredUsers;
-use machine::framing;
 use prost::Message;
 use smallvec::SmallVec;
+use state_machine::framing;
 use storage::proto::command::{Origin, RaftCmdResponse, StoreSettings};
 use storage::proto::insight::Report;
 use storage::proto::store::Pause;

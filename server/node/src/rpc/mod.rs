@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::future::join_all;
-use machine::framing;
+use state_machine::framing;
 use storage::ids::StoreId;
 use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::time::{Instant, sleep, sleep_until};

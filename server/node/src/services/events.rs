@@ -15,9 +15,9 @@ use std::time::Instant;
 use base::config::key_events::{Channel, KeyEvents};
 use base::notify::pubsub::{MessageOrigin, PubSubMessage, Space};
 use keyspace::dataset::{KeyEvent, MISSED};
-use machine::RegionEvent;
 use os::notifier;
 use smallvec::SmallVec;
+use state_machine::RegionEvent;
 use storage::ids::LogIndex;
 use tokio::sync::mpsc::{self, Receiver};
 

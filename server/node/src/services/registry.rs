@@ -3,7 +3,7 @@
 use base::acl::Profile;
 use commands::key_specs::INSPECT;
 use commands::spec::{Command, DataCommand, DataHandler, Flags, Group, Spec};
-use machine::{Call, Renames};
+use state_machine::{Call, Renames};
 
 use super::{AdminCommand, SessionCommand};
 

@@ -17,9 +17,9 @@ use base::config::key_events;
 use base::config::kind::Choice;
 use bytes::Buf;
 use keyspace::dataset::EvictionPolicy;
-use machine::framing;
 use os::beat;
 use parking_lot::Mutex;
+use state_machine::framing;
 use storage::ids::StoreId;
 use storage::level::{
     IMPORT_MODE, LRM_POLICIES, MAXDISK, PAGED_TYPES, READS_WITHOUT_LEASES, REDIS_8, SEARCH_PAGES,

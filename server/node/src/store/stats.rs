@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use keyspace::dataset::DatasetStats;
-use machine::{CommandFigures, error_code};
 use parking_lot::Mutex;
+use state_machine::{CommandFigures, error_code};
 
 /// Errors of one command.
 #[derive(Debug, Default)]

@@ -4,9 +4,9 @@ use base::session::Reads;
 use bytes::BytesMut;
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
-use machine::framing;
 use node::region::batch::CommandBatch;
 use node::services::AdminCall;
+use state_machine::framing;
 use storage::proto::command::Request;
 
 /// The approximate size of one batch of commands.

@@ -7,11 +7,11 @@ use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::script::{parse_wait, parse_wait_aof};
 use commands::spec::{Flags, Group};
-use machine::backlog::StreamMark;
 use node::services::link::primary;
 use node::services::members::Topology;
 use node::services::{AdminCall, AdminCommand, AdminFuture, Shared};
 use resp::Writer;
+use state_machine::backlog::StreamMark;
 use storage::proto::store::LinkState;
 use tokio::time::Instant;
 

@@ -14,10 +14,10 @@ use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
 use commands::spec::Flags;
 use keyspace::rdb::Dialect;
-use machine::backlog::{BacklogReader, RedisReplica};
 use node::services::link::primary;
 use node::services::{AdminCall, AdminCommand, Shared};
 use resp::Writer;
+use state_machine::backlog::{BacklogReader, RedisReplica};
 use storage::proto::store::LinkState;
 
 use super::answer::now;

@@ -12,10 +12,10 @@
 use std::time::Duration;
 
 use keyspace::dataset::Export;
-use machine::Machine;
 use node::region::MoveProgress;
 use node::route::sender::LONGEST_HOLD;
 use prost::Message;
+use state_machine::Machine;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Decision, Move, MoveChunk, ShardCommandResult};

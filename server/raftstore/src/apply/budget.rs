@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use keyspace::dataset::{Dataset, StoreMemory};
-use machine::Machine;
 use parking_lot::Mutex;
+use state_machine::Machine;
 use storage::engine::reserve::Reserve;
 use storage::sum::{Sum, SumShare};
 

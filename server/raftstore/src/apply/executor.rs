@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crossbeam_channel::Sender;
-use machine::Machine;
+use state_machine::Machine;
 use storage::peer_storage::SYNCED_CONTEXT;
 
 use crate::apply::{Applied, ApplyMessage, ApplyTask, CommittedEntry};
@@ -213,7 +213,7 @@ mod tests {
     use storage::proto::command::{RaftCmdRequest, Request};
 
     use super::*;
-    use machine::framing;
+    use state_machine::framing;
 
     fn executor() -> Executor {
         executor_on(MemoryEngine::new())

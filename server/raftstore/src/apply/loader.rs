@@ -3,7 +3,7 @@
 use std::thread::JoinHandle;
 
 use keyspace::dataset::CollectionLoad;
-use machine::Machine;
+use state_machine::Machine;
 
 use crate::store::spawn;
 

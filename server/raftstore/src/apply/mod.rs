@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::Sender;
 use keyspace::dataset::{CheckpointDone, CleanupDone, Dataset, Garbage, Resource};
-use machine::{FULL_BYTES, Machine};
 use os::cpu::process_cpu;
 use os::{allocator, beat};
 use parking_lot::RwLock;
+use state_machine::{FULL_BYTES, Machine};
 use storage::engine::DeadPart;
 use storage::ids::LogIndex;
 use storage::sum::SumShare;
@@ -580,7 +580,7 @@ mod tests {
 
     use super::*;
     use crate::apply::budget::ApplyBudget;
-    use machine::framing;
+    use state_machine::framing;
 
     /// Returns a worker with unsaved changes, and the receiver of its checkpoint jobs.
     fn worker(store: &Arc<ApplyBudget>) -> (ApplyWorker, Receiver<CheckpointJob>) {

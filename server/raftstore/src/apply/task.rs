@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use keyspace::dataset::{Checked, Dataset};
-use machine::Machine;
 use raft::eraftpb::Entry;
+use state_machine::Machine;
 use storage::ids::{LogIndex, Term};
 use storage::level::Level;
 use storage::peer_storage::is_stub;
@@ -45,7 +45,7 @@ impl CommittedEntry {
     fn decode(&self) -> storage::Result<Option<RaftCmdRequest>> {
         match self.configuration {
             Some(_) => Ok(None),
-            None => machine::decode_entry(&self.entry.data),
+            None => state_machine::decode_entry(&self.entry.data),
         }
     }
 

@@ -12,8 +12,8 @@ mod witness;
 
 use std::collections::BTreeMap;
 
-use machine::{KeyState, Machine, MemoryOnlyStatus};
 use os::logging::list;
+use state_machine::{KeyState, Machine, MemoryOnlyStatus};
 use storage::ids::LogIndex;
 use storage::level::MEMORY_ONLY;
 use storage::proto::command::Request;

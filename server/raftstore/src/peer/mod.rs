@@ -21,9 +21,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use keyspace::dataset::Checked;
-use machine::{Machine, Waits};
 use raft::eraftpb::MessageType;
 use raft::{Progress, RawNode, StateRole};
+use state_machine::{Machine, Waits};
 use storage::engine::Durability;
 use storage::ids::{FIRST_REGION, LogIndex, PeerId, StoreId, Term};
 use storage::peer_storage::PeerStorage;

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::insight::Insight;
-use machine::Machine;
+use state_machine::Machine;
 use storage::ids::LogIndex;
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{ExpiredKey, Request};

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use keyspace::skew::ClockSkew;
-use machine::waits::Pop;
-use machine::{Outcome, Waits, framing, unix_time};
 use prost::Message;
+use state_machine::waits::Pop;
+use state_machine::{Outcome, Waits, framing, unix_time};
 use storage::ids::{LogIndex, StoreId};
 use storage::level::{Level, MEMORY_ONLY};
 use storage::peer_storage::{RESET_CONTEXT, SYNCED_CONTEXT};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use base::insight::{Insight, LatencyEvent};
 use crossbeam_channel::{Sender, bounded};
-use machine::Machine;
+use state_machine::Machine;
 use tracing::span::EnteredSpan;
 
 use storage::ids::{RegionId, StoreId};

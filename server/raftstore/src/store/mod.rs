@@ -15,8 +15,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
-use machine::Machine;
 use parking_lot::RwLock;
+use state_machine::Machine;
 use storage::engine::Engine;
 use storage::engine::reserve::Reserve;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};

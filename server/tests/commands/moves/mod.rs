@@ -10,10 +10,10 @@ use std::ops::Range;
 
 use bytes::BytesMut;
 use keyspace::types::Kind;
-use machine::{Call, Reach, framing};
 use node::route::shard_request;
 use ops::sharding::mover::Mover;
 use prost::Message;
+use state_machine::{Call, Reach, framing};
 use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::proto::command::{DeleteExpired, Request};
 use storage::proto::shard::shard_command::Action;

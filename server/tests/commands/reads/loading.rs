@@ -2,7 +2,7 @@
 
 use keyspace::dataset::NodeLimits;
 use keyspace::types::Kind;
-use machine::Call;
+use state_machine::Call;
 use storage::ids::{DbIndex, FIRST_REGION};
 
 use super::{NOW_MS, entry_of};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use machine::Machine;
+use state_machine::Machine;
 use storage::engine::memory::MemoryEngine;
 
 use super::{Counted, Reads, apply, entry_of, open};

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use keyspace::dataset::{CACHE_SETTING, Dataset, EvictionPolicy, NodeLimits, Resource};
-use machine::{Eviction, Evictor, Machine};
 use resp::Frame;
+use state_machine::{Eviction, Evictor, Machine};
 use storage::ids::{DbIndex, FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::{Request, SettingChange};
 

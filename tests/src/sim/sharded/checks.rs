@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use machine::Machine;
 use prost::Message;
 use raftstore::Members;
 use raftstore::cut::Cutting;
+use state_machine::Machine;
 use storage::ids::{LogIndex, RegionId, Slot, StoreId};
 use storage::proto::command::RaftCmdRequest;
 use storage::proto::command::commit_step::Step;

@@ -5,13 +5,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use keyspace::dataset::Participants;
-use machine::Machine;
 use node::region::batch::response_of;
 use node::region::failure::AGAIN;
 use node::route::RouteResult;
 use node::route::coordinator::{CoordinatorNode, read_held};
 use node::route::sender::{NodeView, Route};
 use prost::Message;
+use state_machine::Machine;
 use storage::ids::{DbIndex, LogIndex, RegionId, Term};
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{Request, RequestHeader, StepResult};

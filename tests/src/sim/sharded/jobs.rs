@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use machine::Machine;
 use node::region::batch::CommandBatch;
 use node::region::failure::Failure;
 use node::route::sender::{Destination, Purpose};
 use resp::{Frame, FrameDecoder};
+use state_machine::Machine;
 use storage::shard::slot_of;
 
 use super::clients::{outcome_of, request_of};

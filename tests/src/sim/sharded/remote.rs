@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use machine::Outcome;
 use node::route::RemoteRegion;
 use node::route::sender::Route;
+use state_machine::Outcome;
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId, Term};
 use storage::proto::remote::{LeaderInfo, OutcomeQuery};
 

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use keyspace::types::Limits;
-use machine::Machine;
 use node::region::obstacle::Obstacle;
 use node::region::replica::{Replica, Turns};
 use node::region::{CommandReader, OnDisk};
 use raftstore::Result;
+use state_machine::Machine;
 use storage::ids::{DbIndex, RegionId};
 use storage::proto::command::{RaftCmdResponse, Request};
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use machine::Machine;
 use ops::sharding::{balancer, placement};
+use state_machine::Machine;
 use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, StoreId};
 use storage::proto::shard::Map;
 use storage::shard::Shard;

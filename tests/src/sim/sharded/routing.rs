@@ -12,7 +12,6 @@ use base::session::Reads;
 use commands::script::keeps_to_declared_keys;
 use commands::spread::Cover;
 use futures_util::future::join_all;
-use machine::Call;
 use node::region::batch::{CommandBatch, response_of};
 use node::region::failure::{self, Failure};
 use node::route::RouteResult;
@@ -23,6 +22,7 @@ use node::route::sender::{
 };
 use node::route::split::{BatchSplit, SplitAction};
 use raftstore::Status;
+use state_machine::Call;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::shard::Owner;
@@ -77,7 +77,8 @@ impl NodeView for Store {
     }
 
     fn may_stray(&self, script: Call<'_>) -> bool {
-        !machine::have_one_hash_tag(script.keys()) && !keeps_to_declared_keys(script.args[1], false)
+        !state_machine::have_one_hash_tag(script.keys())
+            && !keeps_to_declared_keys(script.args[1], false)
     }
 
     fn learn_batch(&self, batch: u64) -> u64 {

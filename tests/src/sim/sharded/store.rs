@@ -6,12 +6,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::Machine;
 use node::route::RemoteRegion;
 use node::route::coordinator::Coordinator;
 use node::route::sender::NodeView;
 use raftstore::clock::Now;
 use raftstore::{ApplyTask, Members, Outbox, Peer, Upkeep, handle_raft_readies};
+use state_machine::Machine;
 use storage::engine::Durability;
 use storage::ids::{FIRST_REGION, RegionId, StoreId, Term};
 use storage::proto::command::RaftMessage;

@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use bytes::BytesMut;
-use machine::framing;
 use resp::Frame;
+use state_machine::framing;
 use storage::proto::command::{Request, Transaction};
 
 use super::scene::Scene;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use commands::script::{self, NamedBy};
 use commands::spec::DataHandler;
-use machine::{Call, framing};
 use raftstore::clock::monotonic_ns;
+use state_machine::{Call, framing};
 use storage::ids::RegionId;
 use storage::proto::command::Request;
 use storage::proto::insight::Finding;

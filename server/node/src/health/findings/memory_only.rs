@@ -1,6 +1,6 @@
 //! Findings about `memory-only`.
 
-use machine::KeyState;
+use state_machine::KeyState;
 use storage::proto::insight::Finding;
 
 use super::finding;

@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 
 use commands::search::growth;
 use keyspace::dataset::{Dataset, IndexRoom, Resource};
-use machine::{Call, framing, transaction};
 use raftstore::{Error, Result};
+use state_machine::{Call, framing, transaction};
 use storage::ids::DbIndex;
 use storage::proto::command::{Request, Transaction};
 use storage::sum::SumShare;
@@ -80,7 +80,7 @@ fn growing<'r>(dataset: &Dataset, request: &'r Request) -> Vec<(DbIndex, framing
     let commands =
         transaction::commands(request, request.transaction.as_deref().unwrap_or(&NONE)).flatten();
     commands
-        .filter_map(|(db, args)| Some((machine::database(db).ok()?, args)))
+        .filter_map(|(db, args)| Some((state_machine::database(db).ok()?, args)))
         .filter(|(db, args)| room::may_grow(dataset.indexes(*db).all(), args))
         .collect()
 }

@@ -12,8 +12,8 @@ use commands::spec::Flags;
 use keyspace::dataset::{Dataset, IndexRoom, Resource, SearchIndex, Victim};
 use keyspace::rdb;
 use keyspace::types::relations::Relations;
-use machine::{Call, transaction};
 use raftstore::{Error, Result};
+use state_machine::{Call, transaction};
 use storage::ids::DbIndex;
 use storage::proto::command::{Lack, Request, SeriesDefaults};
 use storage::shard::slot_of;
@@ -44,7 +44,7 @@ impl Growth {
         let commands =
             transaction::commands(request, request.transaction.as_ref().unwrap_or(&none)).flatten();
         let each = commands.filter_map(|(db, args)| {
-            let (db, call) = (machine::database(db).ok()?, Call::find(&args)?);
+            let (db, call) = (state_machine::database(db).ok()?, Call::find(&args)?);
             // Of a transaction across Regions, each Region judges the commands whose first key it has.
             let is_elsewhere = |key| !dataset.shard().slots().has(slot_of(key));
             if request.crosses_regions && call.keys().next().is_some_and(is_elsewhere) {
@@ -131,7 +131,7 @@ fn any_large(request: &Request, fields: usize, test: impl Fn(DbIndex, &[&[u8]]) 
         transaction::commands(request, request.transaction.as_ref().unwrap_or(&none)).flatten();
     commands.any(|(db, args)| {
         growth::may_be_too_large(args.iter().map(|it| it.len()).sum(), fields)
-            && machine::database(db).is_ok_and(|db| test(db, &args))
+            && state_machine::database(db).is_ok_and(|db| test(db, &args))
     })
 }
 

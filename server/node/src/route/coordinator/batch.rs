@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use futures_util::future::join_all;
 use keyspace::dataset::{HeldSource, PageCache};
-use machine::{Machine, PrivateOutcome, RunEffects};
 use resp::Writer;
+use state_machine::{Machine, PrivateOutcome, RunEffects};
 use storage::ids::{LogIndex, RegionId, Slot, Term};
 use storage::level::{CROSS_REGION, Level};
 use storage::proto::command::commit_step::Step;
@@ -442,7 +442,7 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
     fn refusal_of(&self, member: &mut Member, has_changed: bool) -> Option<RouteResult> {
         if has_changed {
             let mut reply = BytesMut::new();
-            Writer::new(&mut reply, machine::protocol(member.request.protocol)).null_array();
+            Writer::new(&mut reply, state_machine::protocol(member.request.protocol)).null_array();
             return Some(Ok(response_of(reply.freeze())));
         }
         let is_held = match member.needs_all {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use base::session::Reads;
 use futures_util::future::join_all;
 use keyspace::dataset::Participants;
-use machine::Machine;
+use state_machine::Machine;
 use storage::ids::{DbIndex, LogIndex, RegionId, Term};
 use storage::proto::command::Request;
 use storage::proto::remote::{HeldPage, HeldPages, HeldQueries, HeldQuery};

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use keyspace::dataset::Missing;
-use machine::{Call, Reach, framing, transaction};
 use parking_lot::Mutex;
+use state_machine::{Call, Reach, framing, transaction};
 use storage::ids::{RegionId, Slot};
 use storage::proto::command::{Lack, RaftCmdResponse, Request};
 use storage::shard::slot_of;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use keyspace::dataset::{Dataset, Participants};
-use machine::Machine;
 use prost::Message;
+use state_machine::Machine;
 use storage::ids::{LogIndex, RegionId, Term};
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{CommitStep, RaftCmdResponse, Request, StepResult};

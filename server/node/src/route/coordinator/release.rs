@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use machine::Machine;
+use state_machine::Machine;
 use storage::ids::RegionId;
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{Commit, Request};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::Outcome;
+use state_machine::Outcome;
 use storage::ids::{LogIndex, RegionId, StoreId, Term};
 use storage::proto::command::RaftCmdResponse;
 use storage::proto::remote::outcome_reply::Is;

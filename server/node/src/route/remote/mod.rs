@@ -5,7 +5,7 @@
 //! | information | source | if the node that is asked fails |
 //! |---|---|---|
 //! | the leader | a new leader announces itself. After a refusal, all replicas are asked | the others answer |
-//! | the outcome of a write whose leader does not answer | all replicas keep the response (`machine::request::kept_replies`) | the others answer |
+//! | the outcome of a write whose leader does not answer | all replicas keep the response (`state_machine::request::kept_replies`) | the others answer |
 //! | whether a watched key has changed | a remote watch at one replica (`route::watch`) | EXEC answers null |
 //! | messages, key events and invalidations | a feed from the leader (`services::feeds`) | the next leader goes on |
 //!
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use machine::Outcome;
+use state_machine::Outcome;
 use storage::ids::{LogIndex, RegionId, StoreId};
 use storage::proto::remote::outcome_reply::Is;
 use storage::proto::remote::{self as pb, LeaderInfo, LeaderQuery, OutcomeQuery};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use machine::{EventQueue, PendingRequests};
 use parking_lot::Mutex;
 use raftstore::Leadership;
+use state_machine::{EventQueue, PendingRequests};
 use storage::ids::{LogIndex, RegionId, StoreId, Term};
 use storage::proto::command::RaftCmdResponse;
 use storage::proto::remote::LeaderInfo;

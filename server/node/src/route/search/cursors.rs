@@ -219,7 +219,7 @@ impl Cursors {
         args.finish()?;
         let (mut all, out) = (
             self.0.lock(),
-            &mut Writer::new(&mut reply, machine::protocol(request.protocol)),
+            &mut Writer::new(&mut reply, state_machine::protocol(request.protocol)),
         );
         let Some(cursor) = all.get_mut(&id).filter(|it| it.owner == owner) else {
             let reason = if reads { "not found" } else { "does not exist" };

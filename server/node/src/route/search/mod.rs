@@ -15,9 +15,9 @@ use commands::args::is_one_of;
 use commands::error::{CommandError, CommandResult};
 use commands::search::{Command, deletes_keys, find, timed_out};
 use futures_util::future::join_all;
-use machine::Caller;
 use resp::Writer;
 use search::{Part, Source, Stage, Statistics, Verb};
+use state_machine::Caller;
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::level::SEARCH_PAGES;
 use storage::proto::command::Request;
@@ -109,7 +109,7 @@ impl Regions {
         };
         Ok(response_of(outcome.unwrap_or_else(|error| {
             let mut reply = BytesMut::new();
-            Writer::new(&mut reply, machine::protocol(batch.request.protocol))
+            Writer::new(&mut reply, state_machine::protocol(batch.request.protocol))
                 .error(&error.to_string());
             reply.freeze()
         })))
@@ -369,7 +369,7 @@ fn merge(
             began,
             ..Command::parse(&args)?
         },
-        &mut Writer::new(&mut reply, machine::protocol(request.protocol)),
+        &mut Writer::new(&mut reply, state_machine::protocol(request.protocol)),
     );
     let of_error = |error| match error {
         search::Error::Interrupted => timed_out(command.request.timeout_ms),

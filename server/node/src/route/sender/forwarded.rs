@@ -1,7 +1,7 @@
 //! One attempt that is forwarded to the leader. This file keeps the promise that no write is executed twice.
 //!
 //! A write is bound to the leader's term, and no other term appends it. If the leader does not answer, the log shows the outcome: the
-//! write is there, or an entry of a later term is there without it ([`machine::PendingRequests`]). Only in the second case is it sent again.
+//! write is there, or an entry of a later term is there without it ([`state_machine::PendingRequests`]). Only in the second case is it sent again.
 //!
 //! | what happens | a read | a write | a blocked client |
 //! |---|---|---|---|
@@ -13,7 +13,7 @@
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
-use machine::{Outcome, PendingRequest};
+use state_machine::{Outcome, PendingRequest};
 use storage::ids::{LogIndex, StoreId, Term};
 use storage::proto::command::{Origin, RaftCmdResponse, Request};
 use storage::proto::insight::WriteTimes;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use base::session::Reads;
 use bytes::BytesMut;
-use machine::{Outcome, PendingRequests, framing};
 use raftstore::{Leadership, Status};
+use state_machine::{Outcome, PendingRequests, framing};
 use storage::ids::{FIRST_REGION, RegionId, Slot, StoreId, Term};
 use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::shard::Owner;

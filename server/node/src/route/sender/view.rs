@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::{Call, PendingRequests};
 use raftstore::{Leadership, Status};
+use state_machine::{Call, PendingRequests};
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::RaftCmdResponse;
 use storage::proto::shard::Owner;

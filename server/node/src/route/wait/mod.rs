@@ -1,6 +1,6 @@
 //! Blocking commands: BLPOP and related commands, XREAD and XREADGROUP with BLOCK.
 //!
-//! The clients of all nodes wait in one queue at the leader ([`machine::waits`]). So they are served in order of arrival, and a
+//! The clients of all nodes wait in one queue at the leader ([`state_machine::waits`]). So they are served in order of arrival, and a
 //! client's command usually shares a log entry with the write that supplied its data. After a leader change, the client's node resends
 //! the request with the time already waited. If the leader does not answer, the log shows the outcome, as for any forwarded write.
 //!

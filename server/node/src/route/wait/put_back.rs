@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use base::session::Reads;
 use bytes::BytesMut;
-use machine::{Call, framing};
 use resp::FrameDecoder;
+use state_machine::{Call, framing};
 use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::time::{Instant, sleep};
 

@@ -1,7 +1,7 @@
 //! A pause that holds for all nodes: once CLIENT PAUSE is answered, no client changes anything.
 //!
 //! 1. All nodes are notified. Their clients wait from then on, and writes that have begun finish.
-//! 2. The pause enters the log. From that entry on no replica executes a client's write (`machine::admin::pause`).
+//! 2. The pause enters the log. From that entry on no replica executes a client's write (`state_machine::admin::pause`).
 //! 3. All nodes are sent the entry. A node that does not answer asks the leader before its next data command ([`super::super::users`]).
 //!
 //! | event | the pause |

@@ -6,7 +6,7 @@ use base::config::key_events::KeyEvents;
 use base::notify::pubsub::{MessageOrigin, Space};
 use bytes::Bytes;
 use keyspace::dataset::Changed;
-use machine::{HistoryRecord, RegionEvent, RetentionOptions};
+use state_machine::{HistoryRecord, RegionEvent, RetentionOptions};
 use storage::ids::{LogIndex, RegionId};
 use storage::proto::remote::feed_item::Is;
 use storage::proto::remote::{

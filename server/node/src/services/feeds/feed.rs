@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::notify::pubsub::{LogPositions, MessageOrigin, Space};
 use keyspace::dataset::Changed;
-use machine::{RETENTION_LASTS, RegionEvent};
+use state_machine::{RETENTION_LASTS, RegionEvent};
 use storage::ids::{LogIndex, RegionId, StoreId};
 use storage::peer_storage::bootstrap::FIRST_INDEX;
 use storage::proto::remote::feed_item::Is;

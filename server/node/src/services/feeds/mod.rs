@@ -1,6 +1,6 @@
 //! Delivers messages, key events and invalidations from placed Regions to this node's subscribers and tracking clients.
 //!
-//! While any client listens here, a *feed* for each placed Region polls the leader's [history](machine::EventHistory) for new entries. It also
+//! While any client listens here, a *feed* for each placed Region polls the leader's [history](state_machine::EventHistory) for new entries. It also
 //! sends its needs to the other replicas. So they keep the same records, and the next leader continues without a gap.
 //!
 //! | event | subscribers | tracking clients |
@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 
 use base::config::key_events::KeyEvents;
 use futures_util::future::join_all;
-use machine::RETENTION_LASTS;
 use parking_lot::Mutex;
+use state_machine::RETENTION_LASTS;
 use storage::ids::RegionId;
 use tokio::sync::watch;
 use tokio::time::timeout;

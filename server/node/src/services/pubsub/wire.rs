@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use base::notify::pubsub::{MessageOrigin, PubSubMessage, Space};
 use bytes::{Buf, BytesMut};
-use machine::{QuestionKind, RequestKind, framing};
+use state_machine::{QuestionKind, RequestKind, framing};
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
 use storage::proto::command::{RaftCmdResponse, Request};
 

@@ -6,10 +6,10 @@ use base::config::peers;
 use base::insight::process;
 use base::process::supervisor;
 use base::process::version::{self, TINYKV_VERSION};
-use machine::KeyState;
 use node::services::backups::BackupFacts;
 use node::services::imports::ImportsFacts;
 use raftstore::EXPIRE_ROUNDS_PER_SECOND;
+use state_machine::KeyState;
 use transport::SnapshotProgress;
 
 use super::facts::InfoFacts;

@@ -5,7 +5,7 @@
 
 use anyhow::{Context, ensure};
 use bytes::{Buf, Bytes, BytesMut};
-use machine::framing;
+use state_machine::framing;
 use storage::proto::backup::{BackupPosition, Layer, Manifest};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

@@ -17,7 +17,7 @@
 //! | SERIES`/regions/`REGION`/`FIRST`-`LAST | the log of such a Region |
 //! | SERIES`/cuts/`TIME | `Cut`, written when its entries are saved. While there are several Regions, only these moments can be restored |
 //!
-//! Messages are in `storage/proto/backup.proto`. Entries and records are framed by [`machine::framing`], objects by `repository`.
+//! Messages are in `storage/proto/backup.proto`. Entries and records are framed by [`state_machine::framing`], objects by `repository`.
 //!
 //! | module | what it does |
 //! |---|---|

@@ -5,8 +5,8 @@ use std::fmt;
 
 use anyhow::ensure;
 use bytes::Bytes;
-use machine::framing;
 use prost::Message;
+use state_machine::framing;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::peer_storage::bootstrap::FIRST_INDEX;
 use storage::proto::backup::{Claim, Cut, Head, Lineage, Manifest};

@@ -6,8 +6,8 @@ use std::sync::mpsc::SyncSender;
 use anyhow::{Context, bail};
 use bytes::{Buf, BytesMut};
 use commands::stream::drop_propagated_limit;
-use machine::{Call, framing};
 use resp::{Limits, Request, RequestParser};
+use state_machine::{Call, framing};
 use storage::ids::DB_COUNT;
 
 use super::BATCH_BYTES;

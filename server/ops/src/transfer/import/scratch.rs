@@ -59,7 +59,7 @@ impl Scratch {
         Ok(scratch)
     }
 
-    /// Executes a [batch](machine::framing) of data commands in database `db`. Returns their replies, concatenated.
+    /// Executes a [batch](state_machine::framing) of data commands in database `db`. Returns their replies, concatenated.
     pub(crate) fn execute(&self, db: u32, commands: Bytes) -> anyhow::Result<Bytes> {
         let transaction = Transaction {
             suspends_expiry: true,

@@ -3,12 +3,12 @@
 use anyhow::{Context, bail};
 use base::session::Reads;
 use bytes::{Bytes, BytesMut};
-use machine::framing;
 use node::region::batch::CommandBatch;
 use node::region::failure::{self, Failure, Refusal};
 use node::region::obstacle;
 use node::services::Shared;
 use resp::{Frame, FrameDecoder};
+use state_machine::framing;
 use storage::proto::command::Request;
 
 use super::RETRY_INTERVAL;

@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 
 use anyhow::{Context, bail, ensure};
 use bytes::{Bytes, BytesMut};
-use machine::framing;
 use node::region::{Region, ResponseFuture};
 use node::services::Shared;
+use state_machine::framing;
 use storage::level::{BOUNDED_COMMANDS, EXACT_LINK, Level, REPLICATION};
 use storage::proto::command::{PrimaryAction, RaftCmdResponse, ReplicationEntry, Request};
 use storage::proto::store::{Primary, StreamPosition};

@@ -6,8 +6,8 @@
 use anyhow::{Context, anyhow, ensure};
 use bytes::BytesMut;
 use commands::error::CommandError;
-use machine::{Call, framing};
 use node::services::Shared;
+use state_machine::{Call, framing};
 use storage::level::CLUSTER_COPIES;
 use storage::proto::command::{PrimaryAction, Request};
 use storage::proto::store::Primary;

@@ -8,8 +8,8 @@ use anyhow::{bail, ensure};
 use commands::spec::Group;
 use keyspace::rdb::{self, Value};
 use keyspace::types::json::ALTERED;
-use machine::Call;
 use os::outbound::Outbound;
+use state_machine::Call;
 use storage::level::{EXACT_JSON, Level};
 use storage::proto::store::{JsonModule, StreamPosition};
 

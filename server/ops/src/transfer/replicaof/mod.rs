@@ -1,6 +1,6 @@
 //! REPLICAOF: the leader acts as a replica of a Redis server, the *source*. Its *link* puts everything it receives into the Raft log.
 //!
-//! The source's address and the executed offset are replicated state (`machine::admin::primary`). So the link keeps no state of its own.
+//! The source's address and the executed offset are replicated state (`state_machine::admin::primary`). So the link keeps no state of its own.
 //! After a broken connection, a restart or an election, the leader reads the position and asks the primary for the rest.
 //! A write that cannot be executed here stops the link. The stop is replicated too.
 //!

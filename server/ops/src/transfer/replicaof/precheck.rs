@@ -5,7 +5,7 @@
 use anyhow::bail;
 use bytes::{Bytes, BytesMut};
 use commands::cost::Cost;
-use machine::{Call, framing};
+use state_machine::{Call, framing};
 use storage::engine::memory::MemoryEngine;
 
 use crate::transfer::import::scratch::Scratch;

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use anyhow::{anyhow, bail, ensure};
 use bytes::{Buf, Bytes, BytesMut};
 use commands::stream::drop_propagated_limit;
-use machine::{Call, Replicated, framing};
 use os::outbound::Outbound;
 use resp::{Limits, Request, RequestParser};
+use state_machine::{Call, Replicated, framing};
 use storage::level::{self, EXACT_LINK, Level};
 use storage::proto::store::StreamPosition;
 

@@ -11,9 +11,9 @@ use bytes::BytesMut;
 use commands::error::CommandError;
 use commands::number::parse_i64;
 use commands::spec::Group;
-use machine::{Call, framing};
 use node::services::Shared;
 use resp::{Frame, FrameDecoder};
+use state_machine::{Call, framing};
 use storage::engine::memory::MemoryEngine;
 
 use super::connection::{SourceError, SourceResult};

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use commands::spec::{Flags, Spec};
-use machine::Call;
 use node::services::registry::Lookup;
 use resp::Frame;
+use state_machine::Call;
 use storage::ids::DB_COUNT;
 
 use super::Check;

@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::config::Settings;
 use bytes::BytesMut;
-use machine::{Call, framing};
 use os::logging::list;
 use os::outbound::Outbound;
 use resp::Frame;
+use state_machine::{Call, framing};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::DB_COUNT;
 use storage::level::Level;
