@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 
 /// The package of each file is its name below `tinykv`.
 const PACKAGES: [&str; 7] = [
-    "backup", "command", "insight", "remote", "shard", "store", "raft",
+    "backup", "command", "stats", "remote", "shard", "store", "raft",
 ];
 
 fn main() -> anyhow::Result<()> {

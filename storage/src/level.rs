@@ -84,7 +84,7 @@ pub const NEWER_PAYLOADS: Level = Level(3);
 pub const USERS: Level = Level(3);
 
 /// From here on scripts and rules of users know of SLOWLOG, LATENCY, HOTKEYS, MODULE, PFSELFTEST and all of MEMORY.
-pub const INSIGHT: Level = Level(4);
+pub const STATISTICS: Level = Level(4);
 
 /// From here on scripts may use XREAD with `+`, and HSCAN with NOVALUES.
 pub const READS_OF_7_4: Level = Level(4);

@@ -10,14 +10,14 @@
 //! | [`acl`] | Users and their permissions |
 //! | [`session`] | The state of one client connection ([`session::Session`]) |
 //! | [`notify`] | Clients that receive messages without a request: Pub/Sub subscribers, tracking clients and monitors |
-//! | [`insight`] | The statistics of this node: latencies, the slow log and hot keys |
+//! | [`stats`] | The statistics of this node: latencies, the slow log and hot keys |
 //! | [`process`] | The server process: signals, the pid file, directories, the limit on open files, systemd and version numbers |
 //! | `spelling` | Suggestions for mistyped names ("did you mean") |
 
 pub mod acl;
 pub mod config;
-pub mod insight;
 pub mod notify;
 pub mod process;
 pub mod session;
 mod spelling;
+pub mod stats;

@@ -530,8 +530,10 @@ pub(super) async fn admit<S: tokio::io::AsyncWrite + Unpin>(
     from: Option<IpAddr>,
     sends_reason: bool,
 ) -> Option<(S, OpenSocket)> {
-    let stats = &shared.store.stats;
-    stats.connections_received.fetch_add(1, Ordering::Relaxed);
+    let counters = &shared.store.counters;
+    counters
+        .connections_received
+        .fetch_add(1, Ordering::Relaxed);
     let settings = shared.store.config.snapshot();
     let (text, why) = match shared.clients.open_socket(settings.maxclients) {
         None => (TOO_MANY, "refused a client: maxclients is reached"),
@@ -547,7 +549,9 @@ pub(super) async fn admit<S: tokio::io::AsyncWrite + Unpin>(
         why,
         from.map_or("the Unix socket".to_owned(), |from| from.to_string()),
     );
-    stats.rejected_connections.fetch_add(1, Ordering::Relaxed);
+    counters
+        .rejected_connections
+        .fetch_add(1, Ordering::Relaxed);
     if sends_reason {
         // The client may be gone; it is refused either way.
         let _ = stream.write_all(text.as_bytes()).await;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::config::directives::Directive;
-use base::config::{Settings, collections, insight, search, series, tls};
+use base::config::{Settings, collections, search, series, stats, tls};
 use keyspace::dataset::Dataset;
 use node::client::closing;
 use node::region::Region;
@@ -60,8 +60,8 @@ pub(super) fn install(
     follow(shared, &["maxmemory"], |_, new| {
         commands::script::limit_compiled_code(&new.node_limits())
     });
-    follow(shared, &names(insight::ROWS), |shared, new| {
-        new.insight.apply_to(&shared.store.insight)
+    follow(shared, &names(stats::ROWS), |shared, new| {
+        new.stats.apply_to(&shared.store.stats)
     });
     follow(shared, &names(search::ROWS), |_, new| {
         new.search.put_in_force()

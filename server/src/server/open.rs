@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use base::config::{AppendFsync, Settings};
-use base::insight::{Insight, LatencyEvent};
 use base::process::folders;
 use base::process::{open_files, privacy};
+use base::stats::{LatencyEvent, Stats};
 use keyspace::dataset::{Dataset, DatasetOptions, FlushedRecords, RECORD_FORMAT};
 use node::services::cache;
 use ops::cluster::directory::{self, Contents};
@@ -83,7 +83,7 @@ pub(super) struct KvEngines {
     /// The tables that all engines may hold open.
     tables: usize,
     reserve: Arc<Reserve>,
-    insight: Arc<Insight>,
+    stats: Arc<Stats>,
 }
 
 /// Opens the Root's engines. No engine is created or changed if the data directory is incomplete.
@@ -124,12 +124,12 @@ fn open_engine(path: &Path, options: LsmOptions) -> anyhow::Result<Arc<dyn Engin
 }
 
 impl KvEngines {
-    pub(super) fn new(settings: &Settings, reserve: &Arc<Reserve>, insight: &Arc<Insight>) -> Self {
+    pub(super) fn new(settings: &Settings, reserve: &Arc<Reserve>, stats: &Arc<Stats>) -> Self {
         Self {
             cache: SharedCache::default(),
             tables: open_files::for_tables(settings) as usize,
             reserve: Arc::clone(reserve),
-            insight: Arc::clone(insight),
+            stats: Arc::clone(stats),
         }
     }
 
@@ -157,8 +157,8 @@ impl KvEngines {
             ),
             obsolete: Some(Arc::new(move |key, value| obsolete.is_obsolete(key, value))),
             reserve: Some(Arc::clone(&self.reserve)),
-            stopwatch: Some(self.insight.stopwatch(LatencyEvent::Compaction)),
-            read_timer: Some(self.insight.read_timer()),
+            stopwatch: Some(self.stats.stopwatch(LatencyEvent::Compaction)),
+            read_timer: Some(self.stats.read_timer()),
             before_rest: allocator::collect_own,
             ..LsmOptions::kv()
         };

@@ -315,7 +315,7 @@ impl ManagedRegions {
     /// Stops this node's replica of a Region, if it runs.
     fn halt(&mut self, id: RegionId) {
         if let Some(threads) = self.running.remove(&id) {
-            let mut ended = self.shared.store.stats.ended_regions.lock();
+            let mut ended = self.shared.store.counters.ended_regions.lock();
             if let Some(region) = self.shared.regions.remove(id) {
                 region.begin_to_stop();
                 ended.add_counts(&region.memory().stats());

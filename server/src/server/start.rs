@@ -5,14 +5,14 @@ use std::time::Instant;
 
 use base::acl;
 use base::config::Config;
-use base::insight::Insight;
 use base::process::open_files;
+use base::stats::Stats;
 use keyspace::dataset::FlushedRecords;
 use node::region::Region;
 use node::route::Regions;
 use node::services::registry::Registry;
 use node::services::{Shared, settings};
-use node::store::stats::Stats;
+use node::store::counters::Counters;
 use node::store::{StopMode, Store};
 use ops::cluster::identity::{self, Identity};
 use ops::cluster::next_start::{self, NextStart};
@@ -54,8 +54,8 @@ pub(super) fn start(
     let (settings, obsolete) = (config.snapshot(), FlushedRecords::default());
     let contents = directory::verify(&settings)?;
     let reserve = open_reserve(&settings)?;
-    let insight = Arc::new(Insight::default());
-    let kv = open::KvEngines::new(&settings, &reserve, &insight);
+    let stats = Arc::new(Stats::default());
+    let kv = open::KvEngines::new(&settings, &reserve, &stats);
     let engines = open_engines(&settings, contents, &obsolete, &kv)?;
     next_start::run(&settings, &engines)?;
     if let Some(next) = rejoin::reconsider(&settings, &tls, &engines)? {
@@ -81,7 +81,7 @@ pub(super) fn start(
     let commands = registry.entries().iter().map(|entry| entry.profile);
     let machine = Machine::new(Arc::new(RwLock::new(dataset)))
         .recognising(pending_requests)
-        .with_insight(insight)
+        .with_stats(stats)
         .with_users(acl::CommandDirectory::new(settings.users.clone(), commands))?;
     let opener = Opener::start(&settings, identity.store, &engines.raft, reserve)?;
     let threads = opener.start_peer(&settings, (storage, 0), &machine, open)?;
@@ -104,9 +104,9 @@ pub(super) fn start(
         reserve: Arc::clone(&opener.reserve),
         users: Arc::clone(machine.users()),
         tracking: Arc::clone(machine.tracking()),
-        insight: Arc::clone(machine.insight()),
+        stats: Arc::clone(machine.stats()),
         called: Arc::clone(machine.called()),
-        stats: Stats::new(registry.entries().len()),
+        counters: Counters::new(registry.entries().len()),
         pause: Default::default(),
         active_expire: Arc::clone(&opener.active_expire),
         read_leases: opener.read_leases.clone(),

@@ -42,8 +42,8 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use base::acl::databases::DbCount;
 use base::acl::{CommandDirectory, Users};
-use base::insight::Insight;
 use base::notify::tracking::Tracking;
+use base::stats::Stats;
 use bytes::BytesMut;
 use os::notifier;
 
@@ -124,7 +124,7 @@ pub struct Machine {
     shard: Arc<admin::shard::PublishedShard>,
     commits: Arc<cross_region::PublishedCommits>,
     settings: Arc<watch::Sender<Arc<ClusterSettings>>>,
-    insight: Arc<Insight>,
+    stats: Arc<Stats>,
     has_primary: Arc<AtomicBool>,
     primary_changed: Arc<Notify>,
     indexed_fields: Arc<AtomicUsize>,
@@ -180,7 +180,7 @@ impl Machine {
             users: Arc::default(),
             applied_users: Arc::default(),
             settings: Arc::new(watch::Sender::new(settings)),
-            insight: Arc::default(),
+            stats: Arc::default(),
         }
     }
 
@@ -215,22 +215,22 @@ impl Machine {
             called: Arc::clone(&self.called),
             tracking: Arc::clone(&self.tracking),
             users: Arc::clone(&self.users),
-            insight: Arc::clone(&self.insight),
+            stats: Arc::clone(&self.stats),
             ..Self::new(Arc::new(RwLock::new(dataset))).recognising(pending_requests)
         };
         machine.note_users(&machine.dataset.read())?;
         Ok(machine)
     }
 
-    /// Makes the machine record its measurements in `insight`.
-    pub fn with_insight(self, insight: Arc<Insight>) -> Self {
-        Self { insight, ..self }
+    /// Makes the machine record its measurements in `stats`.
+    pub fn with_stats(self, stats: Arc<Stats>) -> Self {
+        Self { stats, ..self }
     }
 
     /// This node's statistics.
     #[inline]
-    pub fn insight(&self) -> &Arc<Insight> {
-        &self.insight
+    pub fn stats(&self) -> &Arc<Stats> {
+        &self.stats
     }
 
     /// The users that this node knows.

@@ -171,7 +171,7 @@ pub struct Request {
     /// if set, the request has no commands
     #[prost(message, optional, boxed, tag = "29")]
     pub users: ::core::option::Option<::prost::alloc::boxed::Box<UsersMessage>>,
-    /// the receiving node responds with its tinykv.insight.Report; never in the log
+    /// the receiving node responds with its tinykv.stats.Report; never in the log
     #[prost(bool, tag = "30")]
     pub asks_for_report: bool,
     /// if set, the request has one command
@@ -597,7 +597,7 @@ pub struct RaftCmdResponse {
     #[prost(bool, tag = "5")]
     pub still_waits: bool,
     #[prost(message, optional, tag = "6")]
-    pub times: ::core::option::Option<super::insight::WriteTimes>,
+    pub times: ::core::option::Option<super::stats::WriteTimes>,
     #[prost(bool, tag = "7")]
     pub at_once: bool,
     /// the newest entry so far that may have had events for subscribers

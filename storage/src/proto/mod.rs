@@ -14,7 +14,7 @@ pub mod convert;
 /// Load and health of a node.
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]
-pub mod insight;
+pub mod stats;
 mod json_module;
 mod methods;
 /// Mirror of the `raft` crate's messages.

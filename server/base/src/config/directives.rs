@@ -8,7 +8,7 @@ use super::fields::{
 };
 use super::kind::DirectiveKind;
 use super::settings::{AppendFsync, DebugAccess, Supervised};
-use super::{accepted, cluster, collections, forms, inert, insight, key_events, memory, tls};
+use super::{accepted, cluster, collections, forms, inert, key_events, memory, stats, tls};
 
 /// One directive: a row of the table.
 #[derive(Debug)]
@@ -167,7 +167,7 @@ pub const SECTIONS: &[DirectiveSection] = &[
     DirectiveSection::new("Collections and scripts", collections::ROWS),
     DirectiveSection::new("Search", super::search::ROWS),
     DirectiveSection::new("Time series", super::series::ROWS),
-    DirectiveSection::new("Slow log and latency", insight::ROWS),
+    DirectiveSection::new("Slow log and latency", stats::ROWS),
     DirectiveSection::new("Cluster", cluster::ROWS),
     DirectiveSection::new("Sharding", super::sharding::ROWS),
     DirectiveSection::new("Backups", super::backup::ROWS),

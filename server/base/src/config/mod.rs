@@ -9,7 +9,7 @@
 //!
 //! | module | what it holds |
 //! |---|---|
-//! | [`directives`], [`memory`], [`collections`], [`search`], [`series`], [`insight`], [`replication`], [`backup`], [`tls`], [`sharding`], `cluster` | the rows |
+//! | [`directives`], [`memory`], [`collections`], [`search`], [`series`], [`stats`], [`replication`], [`backup`], [`tls`], [`sharding`], `cluster` | the rows |
 //! | `users` | the rows about users; `user` lines |
 //! | `fields` | macros that tie a row to its field of [`Settings`] |
 //! | [`accepted`], [`inert`] | rows that have no effect |
@@ -41,7 +41,6 @@ mod fields;
 mod forms;
 mod include;
 pub mod inert;
-pub mod insight;
 pub mod key_events;
 pub mod kind;
 pub mod lines;
@@ -59,6 +58,7 @@ pub mod settings;
 mod settle;
 pub mod sharding;
 pub mod source;
+pub mod stats;
 mod text;
 pub mod tls;
 mod users;

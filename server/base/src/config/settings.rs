@@ -19,11 +19,11 @@ use super::announce::EndpointType;
 use super::backup::BackupSettings;
 use super::clients_limit::ClientsLimit;
 use super::directives;
-use super::insight::InsightSettings;
 use super::key_events::KeyEvents;
 use super::kind::Choice;
 use super::peers::{self, PeerAddress};
 use super::replication::ReplicationSettings;
+use super::stats::StatsSettings;
 use crate::acl::databases::DbCount;
 use crate::acl::{AclReplace, ChannelsDefault, Users};
 
@@ -121,7 +121,7 @@ pub struct Settings {
     pub search: search::Settings,
     pub series: SeriesDefaults,
     pub accepted: AcceptedValues,
-    pub insight: InsightSettings,
+    pub stats: StatsSettings,
     pub backup: BackupSettings,
     pub replication: ReplicationSettings,
     /// The values that were given to directives of [`super::inert`].
@@ -422,7 +422,7 @@ impl Settings {
             search: search::Settings::DEFAULT,
             series: SeriesDefaults::default(),
             accepted: AcceptedValues::default(),
-            insight: InsightSettings::default(),
+            stats: StatsSettings::default(),
             backup: BackupSettings::default(),
             replication: ReplicationSettings::default(),
             inert: BTreeMap::new(),

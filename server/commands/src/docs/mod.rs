@@ -9,7 +9,6 @@ mod acl;
 mod argument;
 mod cluster;
 mod connection;
-mod insight;
 mod pubsub;
 mod raft;
 mod replication;
@@ -17,6 +16,7 @@ mod reply;
 mod scripting;
 mod server;
 pub(crate) mod shared;
+mod stats;
 mod transactions;
 
 use storage::level::{self, Level};
@@ -124,7 +124,7 @@ static TABLES: &[&[Doc]] = &[
     scripting::DOCS,
     pubsub::DOCS,
     acl::DOCS,
-    insight::DOCS,
+    stats::DOCS,
 ];
 
 /// The documentation of the command of this name (lower case, `container|subcommand` for subcommands).

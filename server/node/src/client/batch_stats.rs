@@ -1,15 +1,15 @@
-//! Measures a connection's commands, batch by batch, and reports them to [`base::insight`].
+//! Measures a connection's commands, batch by batch, and reports them to [`base::stats`].
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use base::insight::hot::CommandUsage;
-use base::insight::{
+use base::stats::hot::CommandUsage;
+use base::stats::{
     BatchKind, BatchTime, CommandSample, ExecutedCommand, LatencyEvent, Stages, command_log,
 };
 use commands::spec::Flags;
 use raftstore::clock::monotonic_ns;
-use storage::proto::insight::{SlowCommand, WriteTimes};
+use storage::proto::stats::{SlowCommand, WriteTimes};
 
 use super::pipeline::RequestArgs;
 use super::runner::PipelineRunner;
@@ -113,7 +113,7 @@ impl PipelineRunner<'_> {
     #[inline]
     pub(crate) fn push_reply(&mut self, id: usize, reply: &[u8]) {
         if reply.starts_with(b"-") {
-            self.shared.store.stats.add_error(Some(id), false, reply);
+            self.shared.store.counters.add_error(Some(id), false, reply);
         }
         self.batch_stats.push(id, reply.len());
     }
@@ -133,22 +133,22 @@ impl PipelineRunner<'_> {
         let client = &self.session.client;
         client.note_command(last.id);
         client.traffic.commands.add(self.batch_stats.commands.len());
-        let insight = &self.shared.store.insight;
-        let samples = insight.counts.add(batch, &self.batch_stats.commands);
-        if !samples.is_empty() || insight.recorder.is_active() {
+        let stats = &self.shared.store.stats;
+        let samples = stats.counts.add(batch, &self.batch_stats.commands);
+        if !samples.is_empty() || stats.recorder.is_active() {
             self.count_keys(batch, &samples, args_of);
         }
-        if insight.slow_log.wants(batch.took_ns / 1000) {
+        if stats.slow_log.wants(batch.took_ns / 1000) {
             self.log_as_slow(batch, args_of);
         }
-        if insight.large_requests.wants(input_bytes as u64)
-            || insight
+        if stats.large_requests.wants(input_bytes as u64)
+            || stats
                 .large_replies
                 .wants(self.batch_stats.reply_bytes as u64)
         {
             self.log_as_large(batch, args_of);
         }
-        if insight.events.is_spike(batch.took_ns) {
+        if stats.events.is_spike(batch.took_ns) {
             let is_fast = (0..self.batch_stats.commands.len())
                 .all(|nth| self.entry(nth).spec.flags.has(Flags::FAST));
             let event = if is_fast {
@@ -156,7 +156,7 @@ impl PipelineRunner<'_> {
             } else {
                 LatencyEvent::Command
             };
-            insight
+            stats
                 .events
                 .record(event, Duration::from_nanos(batch.took_ns));
         }
@@ -174,7 +174,7 @@ impl PipelineRunner<'_> {
 
     #[cold]
     fn count_keys(&self, batch: &BatchTime, samples: &[CommandSample], args_of: ArgsOf<'_, '_>) {
-        let (insight, commands) = (&self.shared.store.insight, self.batch_stats.commands.len());
+        let (stats, commands) = (&self.shared.store.stats, self.batch_stats.commands.len());
         let executed_ns = match batch.kind {
             BatchKind::Write(stages) => stages.apply_us() * 1000,
             BatchKind::Read | BatchKind::Other => batch.took_ns,
@@ -194,14 +194,14 @@ impl PipelineRunner<'_> {
                 time_ns: executed_ns / commands as u64,
             });
         };
-        if insight.recorder.is_active() {
-            (0..commands).for_each(|nth| with_usage(nth, &|usage| insight.recorder.add(usage)));
+        if stats.recorder.is_active() {
+            (0..commands).for_each(|nth| with_usage(nth, &|usage| stats.recorder.add(usage)));
         }
         if !samples.is_empty() {
             let program = self.program();
             for sample in samples {
                 with_usage(sample.nth, &|usage| {
-                    insight.hot.add(&program, usage, sample.weight)
+                    stats.hot.add(&program, usage, sample.weight)
                 });
             }
         }
@@ -226,7 +226,7 @@ impl PipelineRunner<'_> {
 
     #[cold]
     fn log_as_slow(&self, batch: &BatchTime, args_of: ArgsOf<'_, '_>) {
-        let log = &self.shared.store.insight.slow_log;
+        let log = &self.shared.store.stats.slow_log;
         let mut logged: Vec<usize> = self.loggable().collect();
         if logged.len() > 1 && !log.wants(0) {
             logged = self.suspects(&logged, args_of);
@@ -239,13 +239,13 @@ impl PipelineRunner<'_> {
 
     #[cold]
     fn log_as_large(&self, batch: &BatchTime, args_of: ArgsOf<'_, '_>) {
-        let insight = &self.shared.store.insight;
+        let stats = &self.shared.store.stats;
         for nth in self.loggable() {
             let args = args_of(nth);
             for (log, bytes) in [
-                (&insight.large_requests, request_bytes(&args)),
+                (&stats.large_requests, request_bytes(&args)),
                 (
-                    &insight.large_replies,
+                    &stats.large_replies,
                     self.batch_stats.commands[nth].reply_bytes,
                 ),
             ] {

@@ -24,7 +24,7 @@ use state_machine::Call;
 use state_machine::waits::is_nothing;
 use storage::level::EXACT_STREAMS;
 use storage::proto::command::RaftCmdResponse;
-use storage::proto::insight::WriteTimes;
+use storage::proto::stats::WriteTimes;
 use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 
@@ -103,7 +103,7 @@ impl<'c> PipelineRunner<'c> {
         }
         if self.out[mark..].starts_with(b"-") {
             let error = &self.out[mark..];
-            shared.store.stats.add_error(Some(id), false, error);
+            shared.store.counters.add_error(Some(id), false, error);
         }
         self.count_wait(id, at, self.out.len() - mark, times);
     }
@@ -261,7 +261,7 @@ impl WaitingConnection<'_> {
     /// Sends messages that have come meanwhile.
     async fn deliver(&self, stream: &mut dyn ClientStream) -> io::Result<()> {
         if self.session.subscriptions.has_lost_messages() {
-            self.shared.store.stats.add_output_limit_disconnection();
+            self.shared.store.counters.add_output_limit_disconnection();
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         let mut messages = BytesMut::new();

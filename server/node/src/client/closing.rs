@@ -75,8 +75,8 @@ pub fn make_room(shared: &Shared, limit: u64) {
         }
         taken -= bytes;
         if shared.clients.kill(&client) {
-            let stats = &shared.store.stats;
-            stats.evicted_clients.fetch_add(1, Ordering::Relaxed);
+            let counters = &shared.store.counters;
+            counters.evicted_clients.fetch_add(1, Ordering::Relaxed);
             tracing::warn!(
                 "closing client {} at {}: it uses {bytes} bytes, and all clients together exceed maxmemory-clients",
                 client.id,

@@ -1,9 +1,9 @@
 //! Pub/Sub in pipelines and transactions. Consecutive messages go to the other nodes together, and consecutive subscriptions ask the leader
 //! only once.
 
-use base::insight::BatchKind;
 use base::notify::pubsub::{MessageOrigin, PubSubMessage, Space};
 use base::session::{Multi, MultiQueue, ReplyMode};
+use base::stats::BatchKind;
 use commands::spec::DataHandler;
 use resp::Writer;
 use smallvec::{SmallVec, smallvec};

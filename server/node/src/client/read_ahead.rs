@@ -173,7 +173,7 @@ impl<S: AsyncRead + Unpin> ReadAhead<S> {
             "closing client {id} at {address}: it reads no replies, and has {} bytes of pending requests, more than {limit}",
             self.backlog.bytes
         );
-        self.shared.store.stats.add_query_limit_disconnection();
+        self.shared.store.counters.add_query_limit_disconnection();
         io::Error::other("client-query-buffer-limit")
     }
 }

@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use base::insight::BatchKind;
 use base::notify::tracking::TrackingClient;
 use base::session::ReplyMode;
+use base::stats::BatchKind;
 use keyspace::dataset::WARM_KEYS;
 use resp::Writer;
 use state_machine::{Caller, Ran, Reach};
@@ -140,7 +140,10 @@ impl<'c> PipelineRunner<'c> {
         reader.finish(region);
         for (nth, error) in errors {
             let id = reads[nth].entry.id;
-            self.shared.store.stats.add_error(Some(id), false, &error);
+            self.shared
+                .store
+                .counters
+                .add_error(Some(id), false, &error);
         }
         if answered > 0 {
             let batch = self.batch_stats.stop_clock(BatchKind::Read);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use base::insight::BatchKind;
 use base::session::{Client, Multi, Reads, ReplyMode, Session};
+use base::stats::BatchKind;
 use bytes::{Bytes, BytesMut};
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
@@ -547,8 +547,8 @@ impl<'c> PipelineRunner<'c> {
             }
             CommandError::Storage(error) => unreadable(error),
         }
-        let stats = &self.shared.store.stats;
-        stats.add_error(id, rejected, &self.out[mark..]);
+        let counters = &self.shared.store.counters;
+        counters.add_error(id, rejected, &self.out[mark..]);
     }
 
     /// Drops the reply since `mark` if the client does not want it.
@@ -561,7 +561,7 @@ impl<'c> PipelineRunner<'c> {
 
 /// Counts bytes that were read from a client.
 pub fn note_received(shared: &Shared, client: &Client, bytes: usize) {
-    let total = &shared.store.stats.net_input_bytes;
+    let total = &shared.store.counters.net_input_bytes;
     total.fetch_add(bytes as u64, Ordering::Relaxed);
     client.traffic.received_bytes.add(bytes);
     client.traffic.reads.add(1);
@@ -569,7 +569,7 @@ pub fn note_received(shared: &Shared, client: &Client, bytes: usize) {
 
 /// Counts bytes that were written to a client.
 pub fn note_sent(shared: &Shared, client: &Client, bytes: usize) {
-    let total = &shared.store.stats.net_output_bytes;
+    let total = &shared.store.counters.net_output_bytes;
     total.fetch_add(bytes as u64, Ordering::Relaxed);
     client.traffic.sent_bytes.add(bytes);
 }

@@ -2,8 +2,8 @@
 
 use std::cell::LazyCell;
 
-use base::insight::{BatchKind, BatchTime};
 use base::session::{Multi, MultiQueue, ReplyMode, SessionWatch};
+use base::stats::{BatchKind, BatchTime};
 use bytes::Bytes;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::Flags;
@@ -124,7 +124,7 @@ impl PipelineRunner<'_> {
                 tracing::warn!(
                     "closing client {id} at {address}: its commands between MULTI and EXEC exceed client-query-buffer-limit"
                 );
-                self.shared.store.stats.add_query_limit_disconnection();
+                self.shared.store.counters.add_query_limit_disconnection();
                 self.session.closing = true;
                 return at + 1;
             }

@@ -5,12 +5,12 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use base::insight::hot;
 use base::process::version::TINYKV_VERSION;
+use base::stats::hot;
 use state_machine::framing;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::Request;
-use storage::proto::insight::{HotSpots, MoveReport, RegionReport, Report, SlowCommand};
+use storage::proto::stats::{HotSpots, MoveReport, RegionReport, Report, SlowCommand};
 
 use super::{findings, survey};
 use crate::rpc::marks::GET_REPORT;
@@ -172,7 +172,7 @@ pub async fn own(topic: Topic, shared: &Shared) -> Report {
 
 async fn weights(shared: &Shared) -> Report {
     let mut report = Report {
-        hot: Some(shared.store.insight.hot.report()),
+        hot: Some(shared.store.stats.hot.report()),
         ..state(shared)
     };
     for led in report.regions.iter_mut().filter(|it| it.leads) {
@@ -239,8 +239,8 @@ fn state(shared: &Shared) -> Report {
 }
 
 fn health(shared: &Shared) -> Report {
-    let (insight, status) = (&shared.store.insight, shared.regions.root().status());
-    let slow = insight.slow_log.newest(MAX_SLOW_COMMANDS).into_iter();
+    let (stats, status) = (&shared.store.stats, shared.regions.root().status());
+    let slow = stats.slow_log.newest(MAX_SLOW_COMMANDS).into_iter();
     let slow: Vec<_> = slow.map(|logged| logged.command).collect();
     let indexes = shared.regions.index_status();
     Report {
@@ -255,9 +255,9 @@ fn health(shared: &Shared) -> Report {
             .iter()
             .map(|peer| (peer.store.get(), status.lag_of(peer)))
             .collect(),
-        history: insight.history.seconds(),
+        history: stats.history.seconds(),
         crossing: Some(shared.regions.coordinator().hot_keys()),
-        hot: Some(insight.hot.report()),
+        hot: Some(stats.hot.report()),
         findings: findings::of_store(shared),
         slow,
         ..state(shared)

@@ -13,8 +13,8 @@ use state_machine::{Call, Reach};
 use storage::shard::slot_of;
 
 use storage::level::UNDONE_SCRIPTS;
-use storage::proto::insight::affected::Effect;
-use storage::proto::insight::{Affected, Survey};
+use storage::proto::stats::affected::Effect;
+use storage::proto::stats::{Affected, Survey};
 
 use crate::route::Regions;
 use crate::route::sender::NodeView;
@@ -77,7 +77,7 @@ pub(super) async fn take(shared: &Shared) -> Survey {
     let entries = shared.registry.entries();
     let calls = entries
         .iter()
-        .zip(shared.store.insight.counts.by_id(entries.len()))
+        .zip(shared.store.stats.counts.by_id(entries.len()))
         .filter(|(_, times)| times.calls > 0);
     Survey {
         commands: seen.commands,

@@ -20,7 +20,7 @@ use storage::level::SETTINGS;
 use storage::proto::remote::Excess;
 
 use super::Region;
-use crate::store::stats::Stats;
+use crate::store::counters::Counters;
 use crate::store::unreadable;
 
 /// After this time, no further sample on disk goes in the entry. Writers wait for it.
@@ -55,10 +55,12 @@ pub struct Exceeded {
 
 impl Exceeded {
     /// Counts the time since the last check, if memory exceeded its limit then and does so now.
-    pub fn check(&mut self, over: bool, now: Instant, stats: &Stats) {
+    pub fn check(&mut self, over: bool, now: Instant, counters: &Counters) {
         if let (true, Some(last)) = (over, self.last) {
             let us = now.duration_since(last).as_micros() as u64;
-            stats.eviction_exceeded_us.fetch_add(us, Ordering::Relaxed);
+            counters
+                .eviction_exceeded_us
+                .fetch_add(us, Ordering::Relaxed);
         }
         self.last = over.then_some(now);
     }
@@ -262,11 +264,11 @@ mod tests {
 
     #[test]
     fn only_time_between_two_checks_of_full_memory_counts() {
-        let (stats, mut exceeded) = (Stats::default(), Exceeded::default());
+        let (counters, mut exceeded) = (Counters::default(), Exceeded::default());
         let start = Instant::now();
         for (at_us, over) in [(0, true), (5, true), (7, true), (9, false), (20, true)] {
-            exceeded.check(over, start + Duration::from_micros(at_us), &stats);
+            exceeded.check(over, start + Duration::from_micros(at_us), &counters);
         }
-        assert_eq!(stats.eviction_exceeded_us.load(Ordering::Relaxed), 7);
+        assert_eq!(counters.eviction_exceeded_us.load(Ordering::Relaxed), 7);
     }
 }

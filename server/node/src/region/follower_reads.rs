@@ -164,8 +164,10 @@ impl Region {
             return None;
         }
         reader.finish(self);
-        let (stats, commands) = (&self.store.stats, batch.properties.commands as u64);
-        stats.follower_reads.fetch_add(commands, Ordering::Relaxed);
+        let (counters, commands) = (&self.store.counters, batch.properties.commands as u64);
+        counters
+            .follower_reads
+            .fetch_add(commands, Ordering::Relaxed);
         Some(replies)
     }
 
@@ -225,8 +227,10 @@ impl Region {
     #[cold]
     fn back_off(&self) {
         self.backoff.fail(monotonic_ns());
-        let stats = &self.store.stats;
-        stats.follower_read_backoffs.fetch_add(1, Ordering::Relaxed);
+        let counters = &self.store.counters;
+        counters
+            .follower_read_backoffs
+            .fetch_add(1, Ordering::Relaxed);
     }
 }
 

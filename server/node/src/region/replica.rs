@@ -50,7 +50,7 @@ pub trait Replica: Sized + 'static {
     fn has_lease(&self) -> bool;
     /// See [`Region::has_leader_duties`].
     fn has_leader_duties(&self) -> bool;
-    /// Whether reads of the disk [have been slow](base::insight::DiskReads).
+    /// Whether reads of the disk [have been slow](base::stats::DiskReads).
     fn has_slow_disk(&self) -> bool;
     /// The limits that an entry would carry now.
     fn limits(&self) -> Limits;
@@ -110,7 +110,7 @@ impl Replica for Arc<Region> {
     }
 
     fn has_slow_disk(&self) -> bool {
-        self.store.insight.disk_reads.are_slow()
+        self.store.stats.disk_reads.are_slow()
     }
 
     fn limits(&self) -> Limits {

@@ -12,9 +12,9 @@ use state_machine::Machine;
 use storage::ids::{LogIndex, RegionId, Slot, StoreId};
 use storage::peer_storage::bootstrap;
 use storage::proto::command::Request;
-use storage::proto::insight::SlotSizes;
 use storage::proto::remote::ReplicaState;
 use storage::proto::shard::SlotRange;
+use storage::proto::stats::SlotSizes;
 use storage::shard::{Shard, Slots, survivor};
 use tokio::sync::watch;
 

@@ -9,7 +9,7 @@ use prost::Message;
 use smallvec::SmallVec;
 use state_machine::framing;
 use storage::proto::command::{Origin, RaftCmdResponse, StoreSettings};
-use storage::proto::insight::Report;
+use storage::proto::stats::Report;
 use storage::proto::store::Pause;
 use transport::ForwardError;
 

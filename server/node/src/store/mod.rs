@@ -1,7 +1,7 @@
 //! The state of the node as a whole, outside its Regions: identity, configuration, clock, disk, and the links to other nodes.
 
+pub mod counters;
 pub mod pause;
-pub mod stats;
 
 use std::borrow::Borrow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use base::acl::CommandDirectory;
 use base::acl::databases::DbCount;
 use base::config::Config;
-use base::insight::Insight;
 use base::notify::tracking::Tracking;
+use base::stats::Stats;
 use os::tls::Tls;
 use raftstore::{LogicalTime, ReadLeases};
 use smallvec::SmallVec;
@@ -65,11 +65,11 @@ pub struct Store {
     /// The keys that its tracking clients cache.
     pub tracking: Arc<Tracking>,
     /// Its latencies, slow log and hot keys.
-    pub insight: Arc<Insight>,
+    pub stats: Arc<Stats>,
     /// The commands that scripts have called, and the clients that run MONITOR.
     pub called: Arc<AllCalled>,
     /// Counters for INFO.
-    pub stats: stats::Stats,
+    pub counters: counters::Counters,
     /// CLIENT PAUSE.
     pub pause: pause::ClientPause,
     /// Whether a leader removes expired keys on its own.

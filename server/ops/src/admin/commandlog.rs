@@ -2,8 +2,8 @@
 //!
 //! GET returns exactly Redis's six fields, because clients count them. SLOWLOG STAGES returns the rest.
 
-use base::insight::command_log::Logged;
-use base::insight::{CommandLog, STAGES};
+use base::stats::command_log::Logged;
+use base::stats::{CommandLog, STAGES};
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
@@ -38,13 +38,13 @@ pub static COMMANDS: &[AdminCommand] = &[
 
 /// The log that the last argument names. SLOWLOG has no such argument.
 fn log<'c>(call: &'c AdminCall, args: &mut Args<'_>) -> CommandResult<&'c CommandLog> {
-    let insight = &call.shared.store.insight;
+    let stats = &call.shared.store.stats;
     if args.is_empty() || args.flag("SLOW") {
-        Ok(&insight.slow_log)
+        Ok(&stats.slow_log)
     } else if args.flag("LARGE-REQUEST") {
-        Ok(&insight.large_requests)
+        Ok(&stats.large_requests)
     } else if args.flag("LARGE-REPLY") {
-        Ok(&insight.large_replies)
+        Ok(&stats.large_replies)
     } else {
         Err(CommandError::reply(
             "ERR type should be one of the following: slow, large-request, large-reply",
@@ -93,7 +93,7 @@ fn get(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRe
 /// `SLOWLOG GET [count]`
 fn slow_get(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let count = optional_count(args)?;
-    write_entries(call.shared.store.insight.slow_log.newest(count), out);
+    write_entries(call.shared.store.stats.slow_log.newest(count), out);
     Ok(())
 }
 

@@ -112,8 +112,8 @@ fn config_resetstat(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) ->
     for region in call.shared.regions.each() {
         region.tune(|dataset| dataset.reset_stats())?;
     }
+    call.shared.store.counters.reset();
     call.shared.store.stats.reset();
-    call.shared.store.insight.reset();
     call.shared.regions.coordinator().counts.reset();
     call.shared.store.users.log.reset_totals();
     call.shared.store.called.reset();

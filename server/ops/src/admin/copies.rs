@@ -12,7 +12,7 @@ use node::route::Target;
 use node::services::{Shared, members};
 use raftstore::Role;
 use storage::ids::{LogIndex, RegionId, StoreId};
-use storage::proto::insight::{RegionReport, Report};
+use storage::proto::stats::{RegionReport, Report};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::replicas::Replicas;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use base::insight::Measure;
-use base::insight::recording::{Options, Recorded};
+use base::stats::Measure;
+use base::stats::recording::{Options, Recorded};
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
@@ -15,7 +15,7 @@ use node::services::{AdminCall, AdminCommand};
 use raftstore::clock::wall_ms;
 use resp::{MapFields, Writer};
 use storage::ids::SLOT_COUNT;
-use storage::proto::insight::{HotSpots, Load};
+use storage::proto::stats::{HotSpots, Load};
 
 use super::answer::{self, subcommand_now};
 use super::{ANY_TIME, row};
@@ -76,7 +76,7 @@ fn start(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Command
         }
     }
     args.finish()?;
-    if !call.shared.store.insight.recorder.start(options) {
+    if !call.shared.store.stats.recorder.start(options) {
         return refuse("hotkey tracking session already in progress");
     }
     out.ok();
@@ -126,7 +126,7 @@ fn slots(args: &mut Args<'_>) -> CommandResult<BTreeSet<u16>> {
 
 /// HOTKEYS STOP
 fn stop(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    match call.shared.store.insight.recorder.stop() {
+    match call.shared.store.stats.recorder.stop() {
         true => out.ok(),
         false => out.null(),
     }
@@ -135,7 +135,7 @@ fn stop(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResu
 
 /// HOTKEYS RESET
 fn reset(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    if !call.shared.store.insight.recorder.reset() {
+    if !call.shared.store.stats.recorder.reset() {
         return refuse("hotkey tracking session in progress, stop tracking first");
     }
     out.ok();
@@ -147,7 +147,7 @@ async fn get(call: AdminCall) -> CommandResult<BytesMut> {
     let mut reply = BytesMut::new();
     let out = &mut Writer::new(&mut reply, call.protocol);
     out.array(1);
-    if let Some(recorded) = call.shared.store.insight.recorder.recorded() {
+    if let Some(recorded) = call.shared.store.stats.recorder.recorded() {
         out.map_of(|map| write_recorded(&recorded, map));
     } else {
         let spots = Reports::collect(&call.shared).await.hot_spots();

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use base::insight::events::Spikes;
-use base::insight::{Histogram, LatencyEvent};
+use base::stats::events::Spikes;
+use base::stats::{Histogram, LatencyEvent};
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
@@ -41,7 +41,7 @@ pub static COMMANDS: &[AdminCommand] = &[row("latency", -2, |call| subcommand_no
 fn latest(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let (mark, mut count) = (out.mark(), 0);
     for event in LatencyEvent::ALL {
-        let spikes = call.shared.store.insight.events.spikes(event);
+        let spikes = call.shared.store.stats.events.spikes(event);
         if let Some(last) = spikes.recent.back() {
             count += 1;
             out.array(4);
@@ -56,7 +56,7 @@ fn latest(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRe
 }
 
 fn spikes_of(call: &AdminCall, name: &[u8]) -> Spikes {
-    let events = &call.shared.store.insight.events;
+    let events = &call.shared.store.stats.events;
     LatencyEvent::named(name)
         .map(|event| events.spikes(event))
         .unwrap_or_default()
@@ -76,7 +76,7 @@ fn history(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comma
 
 /// LATENCY RESET [event ...]
 fn reset(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    let (names, events) = (args.rest(), &call.shared.store.insight.events);
+    let (names, events) = (args.rest(), &call.shared.store.stats.events);
     let named = LatencyEvent::ALL
         .into_iter()
         .filter(|event| names.is_empty() || names.contains(&event.name().as_bytes()));
@@ -117,7 +117,7 @@ async fn doctor(call: AdminCall) -> CommandResult<BytesMut> {
     found.extend(findings::of_size(&call.shared));
     let mut text = findings::describe(&found);
     for event in LatencyEvent::ALL {
-        let Spikes { recent, max_ms } = call.shared.store.insight.events.spikes(event);
+        let Spikes { recent, max_ms } = call.shared.store.stats.events.spikes(event);
         if !recent.is_empty() {
             let (name, count, advice) = (event.name(), recent.len(), event.advice());
             text += &format!(
@@ -125,7 +125,7 @@ async fn doctor(call: AdminCall) -> CommandResult<BytesMut> {
             );
         }
     }
-    if call.shared.store.config.load().insight.latency_threshold_ms == 0 {
+    if call.shared.store.config.load().stats.latency_threshold_ms == 0 {
         text += "\nThe latency monitor is off. To record slow fsyncs, checkpoints and elections: \
                  CONFIG SET latency-monitor-threshold 20\n";
     }
@@ -142,7 +142,7 @@ fn histogram(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Com
     let times = call
         .shared
         .store
-        .insight
+        .stats
         .counts
         .by_id(registry.entries().len());
     out.map_of(|commands| {

@@ -134,20 +134,22 @@ pub async fn begin(shared: &Arc<Shared>, client: &Client) -> CommandResult<SyncT
         .host
         .unwrap_or_else(|| remote.trim_matches(['[', ']']).to_owned());
     let replica = RedisReplica::new(host, options.port, options.resumes.is_some());
-    let stats = &shared.store.stats;
+    let counters = &shared.store.counters;
     if let Some((id, next)) = options.resumes.as_ref().filter(|(id, _)| id != b"?") {
         let stream = backlog.resume(client.id, replica.clone(), id, next.wrapping_sub(1) as u64);
         if stream.is_some() {
-            stats.partial_syncs.fetch_add(1, Ordering::Relaxed);
+            counters.partial_syncs.fetch_add(1, Ordering::Relaxed);
             return Ok(SyncTransfer {
                 head: "+CONTINUE\r\n".to_owned(),
                 file: None,
                 stream,
             });
         }
-        stats.refused_partial_syncs.fetch_add(1, Ordering::Relaxed);
+        counters
+            .refused_partial_syncs
+            .fetch_add(1, Ordering::Relaxed);
     }
-    stats.full_syncs.fetch_add(1, Ordering::Relaxed);
+    counters.full_syncs.fetch_add(1, Ordering::Relaxed);
     let new_id = random_hex().map_err(|error| CommandError::reply(format!("ERR {error}")))?;
     let mut position = (new_id.clone(), 0);
     // Before the checkpoint, so that every entry is in the file or in the stream.

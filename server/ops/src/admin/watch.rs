@@ -32,10 +32,10 @@ pub async fn run(shared: &Shared) -> Infallible {
 }
 
 async fn check_often(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infallible {
-    let (insight, stats) = (&shared.store.insight, &shared.store.stats);
+    let (stats, counters) = (&shared.store.stats, &shared.store.counters);
     loop {
-        insight.recorder.stop_if_due();
-        let mut is_idle = good_replicas::count(shared).is_none() && !insight.recorder.is_active();
+        stats.recorder.stop_if_due();
+        let mut is_idle = good_replicas::count(shared).is_none() && !stats.recorder.is_active();
         // While a writer holds the lock, the last figure will do.
         let memory: Option<u64> = shared
             .regions
@@ -46,7 +46,7 @@ async fn check_often(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infallible {
         is_idle &= memory == Some(dataset_bytes.get());
         if let Some(bytes) = memory {
             dataset_bytes.set(bytes);
-            stats
+            counters
                 .memory_peak_bytes
                 .fetch_max(bytes + shared.clients.memory_bytes(), Ordering::Relaxed);
         }
@@ -63,7 +63,7 @@ async fn tidy(shared: &Shared) -> Infallible {
 }
 
 async fn check_each_second(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infallible {
-    let (insight, mut lookups) = (&shared.store.insight, Lookups::default());
+    let (stats, mut lookups) = (&shared.store.stats, Lookups::default());
     loop {
         beat::next(Duration::from_secs(1)).await;
         let has_leader = shared.regions.root().leader().is_some();
@@ -72,12 +72,12 @@ async fn check_each_second(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infall
             has_leader,
             Instant::now(),
         );
-        insight.hot.advance(Instant::now());
+        stats.hot.advance(Instant::now());
         sample_rates(shared);
         let used_bytes = dataset_bytes.get() + shared.clients.memory_bytes();
         lookups = count_lookups(shared).unwrap_or(lookups);
-        insight.history.add(
-            insight.counts.latencies(),
+        stats.history.add(
+            stats.counts.latencies(),
             lookups,
             used_bytes,
             system::resident_bytes().unwrap_or(0),

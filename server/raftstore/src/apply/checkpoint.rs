@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use base::insight::{Insight, LatencyEvent};
+use base::stats::{LatencyEvent, Stats};
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use keyspace::dataset::{Checkpoint, Cleanup, Garbage};
 use os::allocator;
@@ -36,7 +36,7 @@ pub(crate) fn run(
     engines: Engines,
     apply: Arc<MpscQueue<ApplyMessage>>,
     stopping: Receiver<()>,
-    insight: &Insight,
+    stats: &Stats,
 ) {
     for job in jobs {
         let checkpoint = match job {
@@ -44,10 +44,8 @@ pub(crate) fn run(
             CheckpointJob::Garbage(garbage) => {
                 let objects = garbage.iter().map(Garbage::objects).sum();
                 drop(garbage);
-                insight.objects_freed.fetch_add(objects, Ordering::Relaxed);
-                insight
-                    .objects_to_free
-                    .fetch_sub(objects, Ordering::Release);
+                stats.objects_freed.fetch_add(objects, Ordering::Relaxed);
+                stats.objects_to_free.fetch_sub(objects, Ordering::Release);
                 allocator::ask_all();
                 continue;
             }
@@ -70,7 +68,7 @@ pub(crate) fn run(
             Ok(Some(done)) => {
                 tracing::debug!(index = %checkpoint.index(), elapsed = ?started.elapsed(), "checkpoint");
                 metrics::histogram!("tinykv_checkpoint_seconds").record(started.elapsed());
-                insight
+                stats
                     .events
                     .record(LatencyEvent::Checkpoint, started.elapsed());
                 // Compacting the log begins with an fsync, on a thread that others wait for. Syncing here keeps that one short.

@@ -382,7 +382,7 @@ impl ApplyWorker {
         let garbage = dataset.take_garbage();
         let objects = garbage.iter().map(Garbage::objects).sum();
         self.machine
-            .insight()
+            .stats()
             .objects_to_free
             .fetch_add(objects, Ordering::Relaxed);
         // Start no background job while a snapshot waits for the engine, or is being installed.

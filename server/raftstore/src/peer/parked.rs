@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use base::insight::Insight;
+use base::stats::Stats;
 use state_machine::Machine;
 use storage::ids::LogIndex;
 use storage::proto::command::commit_step::Step;
@@ -57,7 +57,7 @@ pub(crate) struct Parked {
     /// The held keys among those that the last search for expired keys has found.
     expired: Vec<ExpiredKey>,
     executed: Option<watch::Receiver<Arc<CommitState>>>,
-    insight: Option<Arc<Insight>>,
+    stats: Option<Arc<Stats>>,
 }
 
 impl Parked {
@@ -65,7 +65,7 @@ impl Parked {
         Self {
             held: machine.commits().held().cloned(),
             executed: Some(machine.commit_changes()),
-            insight: Some(Arc::clone(machine.insight())),
+            stats: Some(Arc::clone(machine.stats())),
             ..Self::default()
         }
     }
@@ -123,8 +123,8 @@ impl Parked {
         if self.proposals.is_empty() {
             self.since_ns = now.monotonic_ns;
         }
-        if let (Some(insight), None) = (&self.insight, &proposal.request.commit_step) {
-            insight.hold_waits.fetch_add(1, Ordering::Relaxed);
+        if let (Some(stats), None) = (&self.stats, &proposal.request.commit_step) {
+            stats.hold_waits.fetch_add(1, Ordering::Relaxed);
         }
         self.proposals.push(proposal);
     }

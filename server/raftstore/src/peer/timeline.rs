@@ -1,6 +1,6 @@
 //! When an entry of this leader reached each stage. Its responses carry the durations to the clients' nodes.
 
-use storage::proto::insight::WriteTimes;
+use storage::proto::stats::WriteTimes;
 
 /// The times at which an entry was proposed, appended and committed, by the monotonic clock.
 #[derive(Clone, Copy, Debug, Default)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use base::insight::{Insight, LatencyEvent};
+use base::stats::{LatencyEvent, Stats};
 use crossbeam_channel::{Sender, bounded};
 use state_machine::Machine;
 use tracing::span::EnteredSpan;
@@ -33,7 +33,7 @@ pub(crate) struct DriverOutbox {
     pub(crate) store: StoreId,
     pub(crate) region: RegionId,
     pub(crate) transport: Arc<dyn StoreTransport>,
-    pub(crate) insight: Arc<Insight>,
+    pub(crate) stats: Arc<Stats>,
     pub(crate) executor: Executor,
 }
 
@@ -73,7 +73,7 @@ impl Outbox for DriverOutbox {
     }
 
     fn note_fsync(&self, took_ns: u64) {
-        self.insight
+        self.stats
             .events
             .record(LatencyEvent::Fsync, Duration::from_nanos(took_ns));
     }
@@ -312,7 +312,7 @@ impl Driver {
             );
             if let Some(lost) = lost {
                 self.output
-                    .insight
+                    .stats
                     .events
                     .record(LatencyEvent::Election, lost.elapsed());
             }

@@ -221,11 +221,11 @@ impl StoreThread {
         };
 
         let to_apply = apply.clone();
-        let insight = Arc::clone(machine.insight());
+        let stats = Arc::clone(machine.stats());
         let workers = vec![
             spawn_for(config.region, "apply", move || worker.run())?,
             spawn_for(config.region, "checkpoint", move || {
-                checkpoint::run(checkpoint_jobs, engines, to_apply, stopping, &insight)
+                checkpoint::run(checkpoint_jobs, engines, to_apply, stopping, &stats)
             })?,
         ];
         let (alive, driven) = bounded(0);
@@ -248,7 +248,7 @@ impl StoreThread {
                 store: config.store,
                 region: config.region,
                 transport: Arc::clone(&self.transport),
-                insight: Arc::clone(machine.insight()),
+                stats: Arc::clone(machine.stats()),
                 executor: Executor::new(machine, apply, progress),
             },
         });

@@ -1,6 +1,6 @@
 //! The cluster on the status page: its totals, its members and its Regions.
 
-use base::insight::LoadHistory;
+use base::stats::LoadHistory;
 use node::services::Shared;
 use ops::admin::info::regions::RegionFacts;
 use ops::admin::raft::shard::status::Overview;

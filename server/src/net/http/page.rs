@@ -1,13 +1,13 @@
 //! The status page: three files in the binary, and the figures that its script requests. The figures' format is private to the page.
 
-use base::insight::{Measure, STAGES};
+use base::stats::{Measure, STAGES};
 use node::health::findings;
 use node::health::report::Reports;
 use node::services::Shared;
 use ops::admin::raft::status::ClusterStatus;
 use serde_json::{Value, json};
 use storage::ids::StoreId;
-use storage::proto::insight::{Load, Report, Second, SlowCommand};
+use storage::proto::stats::{Load, Report, Second, SlowCommand};
 
 use super::cluster::{member, sharding, totals};
 use super::{Response, document};

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use base::insight::LatencyEvent;
+use base::stats::LatencyEvent;
 use keyspace::dataset::{CollectionLoad, LoadOutcome};
 
 use crate::Machine;
@@ -14,7 +14,7 @@ impl Machine {
     pub fn load(&self, load: CollectionLoad) -> storage::Result<Option<Clearing<'_>>> {
         let (id, started) = (load.id(), Instant::now());
         let loaded = self.read_and_install(load);
-        self.insight
+        self.stats
             .events
             .record(LatencyEvent::Loading, started.elapsed());
         if loaded.is_err() {

@@ -1,6 +1,6 @@
 //! Findings about backups and RDB files.
 
-use storage::proto::insight::Finding;
+use storage::proto::stats::Finding;
 
 use super::finding;
 use crate::services::Shared;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use storage::proto::insight::Finding;
+use storage::proto::stats::Finding;
 
 use super::finding;
 use crate::services::Shared;

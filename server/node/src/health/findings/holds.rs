@@ -8,7 +8,7 @@ use raftstore::clock::monotonic_ns;
 use state_machine::{Call, framing};
 use storage::ids::RegionId;
 use storage::proto::command::Request;
-use storage::proto::insight::Finding;
+use storage::proto::stats::Finding;
 use storage::shard::Slots;
 use storage::shard::commit::COORDINATOR_SLOT;
 

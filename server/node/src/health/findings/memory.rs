@@ -2,9 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
-use base::insight::process;
+use base::stats::process;
 use storage::proto::command::Lack;
-use storage::proto::insight::Finding;
+use storage::proto::stats::Finding;
 
 use super::{finding, is_nearly};
 use crate::services::{Shared, cache};

@@ -1,7 +1,7 @@
 //! Findings about `memory-only`.
 
 use state_machine::KeyState;
-use storage::proto::insight::Finding;
+use storage::proto::stats::Finding;
 
 use super::finding;
 use crate::services::Shared;

@@ -17,7 +17,7 @@ mod slow;
 mod upgrade;
 
 use os::logging::printable;
-use storage::proto::insight::Finding;
+use storage::proto::stats::Finding;
 
 pub use self::holds::reported_holds;
 pub use self::memory::of_memory;

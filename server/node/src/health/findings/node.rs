@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use base::process::folders;
-use storage::proto::insight::Finding;
+use storage::proto::stats::Finding;
 
 use super::{finding, is_nearly};
 use crate::services::Shared;

@@ -1,6 +1,6 @@
 //! Findings about the link of REPLICAOF. The leader of its Region reports them.
 
-use storage::proto::insight::Finding;
+use storage::proto::stats::Finding;
 use storage::proto::store::Primary;
 
 use super::finding;

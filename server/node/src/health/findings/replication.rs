@@ -2,7 +2,7 @@
 
 use os::logging::list;
 use raftstore::{CatchUpStage, CatchingUp, Status};
-use storage::proto::insight::Finding;
+use storage::proto::stats::Finding;
 
 use super::finding;
 use crate::health::copies::FAR_BEHIND_ENTRIES;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use os::logging::list;
 use storage::ids::{DB_COUNT, DbIndex};
-use storage::proto::insight::Finding;
+use storage::proto::stats::Finding;
 
 use super::finding;
 use crate::services::{Shared, good_replicas};

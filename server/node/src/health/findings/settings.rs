@@ -4,7 +4,7 @@ use base::config::directives::Directive;
 use base::config::kind::{DirectiveKind, format_memory};
 use base::config::lines;
 use os::logging::named;
-use storage::proto::insight::Finding;
+use storage::proto::stats::Finding;
 
 use super::finding;
 use crate::services::Shared;

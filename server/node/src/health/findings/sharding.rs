@@ -3,8 +3,8 @@
 use os::logging::{counted, named};
 use storage::ids::StoreId;
 use storage::level::PLACEMENT;
-use storage::proto::insight::Finding;
 use storage::proto::shard::Placement;
+use storage::proto::stats::Finding;
 
 use super::{finding, holds};
 use crate::health::report::Reports;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use base::insight::STAGES;
+use base::stats::STAGES;
 use raftstore::clock::wall_ms;
-use storage::proto::insight::{Finding, Report, SlowCommand};
+use storage::proto::stats::{Finding, Report, SlowCommand};
 
 use super::finding;
 use crate::health::report::Reports;

@@ -2,7 +2,7 @@
 
 use base::process::version::rollback_version;
 use os::logging::named;
-use storage::proto::insight::Finding;
+use storage::proto::stats::Finding;
 
 use super::finding;
 use crate::health::report::Reports;

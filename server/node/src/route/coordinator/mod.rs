@@ -37,12 +37,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use base::insight::hot::{CommandUsage, Hot};
+use base::stats::hot::{CommandUsage, Hot};
 use parking_lot::Mutex;
 use storage::ids::RegionId;
 use storage::proto::command::Request;
-use storage::proto::insight::HotSpots;
 use storage::proto::shard::{BatchPart, ChangeSet};
+use storage::proto::stats::HotSpots;
 use tokio::sync::{Notify, oneshot};
 
 use super::RouteResult;

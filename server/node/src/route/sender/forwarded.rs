@@ -16,8 +16,8 @@ use std::time::Duration;
 use state_machine::{Outcome, PendingRequest};
 use storage::ids::{LogIndex, StoreId, Term};
 use storage::proto::command::{Origin, RaftCmdResponse, Request};
-use storage::proto::insight::WriteTimes;
 use storage::proto::remote::OutcomeQuery;
+use storage::proto::stats::WriteTimes;
 
 use super::{NodeView, Route};
 use crate::region::batch::NO_DATA_COMMAND;

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use base::config::Settings;
-use base::insight::Histogram;
-use base::insight::process::{CpuTimes, ProcessMemory};
 use base::notify::tracking::Figures;
+use base::stats::Histogram;
+use base::stats::process::{CpuTimes, ProcessMemory};
 use commands::script::Kept;
 use keyspace::dataset::DatasetStats;
 use node::region::IndexStatus;
 use node::services::backups::BackupFacts;
 use node::services::imports::ImportsFacts;
 use node::services::saves::SavesFacts;
-use node::store::stats::Rates;
+use node::store::counters::Rates;
 use raftstore::Status;
 use state_machine::MemoryOnlyStatus;
 use state_machine::backlog::BacklogFacts;

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use base::insight::{Measure, process};
 use base::notify::pubsub::Space;
+use base::stats::{Measure, process};
 use commands::script::{Kept, lua_bytes};
 use keyspace::dataset::{CACHE_SETTING, DatasetStats};
 use node::health::findings;
@@ -25,7 +25,7 @@ pub fn facts(shared: &Shared) -> InfoFacts {
     let settings = shared.store.config.snapshot();
     // Under one lock, so that a Region that is ending counts exactly once.
     let (each, ended) = {
-        let ended = shared.store.stats.ended_regions.lock();
+        let ended = shared.store.counters.ended_regions.lock();
         (shared.regions.each(), ended.clone())
     };
     let root = shared.regions.root();
@@ -144,7 +144,7 @@ fn clients(shared: &Shared) -> ClientFacts {
 
 /// The peak of used memory, including `used`. A peak that was shown once never falls.
 fn peak_bytes(shared: &Shared, used: u64) -> u64 {
-    let peak = &shared.store.stats.memory_peak_bytes;
+    let peak = &shared.store.counters.memory_peak_bytes;
     peak.fetch_max(used, Ordering::Relaxed).max(used)
 }
 
@@ -165,7 +165,7 @@ fn is_loading(raft: &Status) -> bool {
 pub fn sample_rates(shared: &Shared) {
     shared
         .store
-        .stats
+        .counters
         .rates(Instant::now(), calls(&commands(shared)));
 }
 
@@ -174,52 +174,52 @@ fn calls(commands: &[CommandCounters]) -> u64 {
 }
 
 fn counters(shared: &Shared, data: &DatasetStats, commands_processed: u64) -> CounterFacts {
-    let insight = &shared.store.insight;
     let stats = &shared.store.stats;
+    let counters = &shared.store.counters;
     let crossing = &shared.regions.coordinator().counts;
     let called = &shared.store.called;
-    let rates = stats.rates(Instant::now(), commands_processed);
+    let rates = counters.rates(Instant::now(), commands_processed);
     let errors_in_scripts: u64 = called.errors().values().sum();
     CounterFacts {
-        connections_received: stats.connections_received.load(Ordering::Relaxed),
+        connections_received: counters.connections_received.load(Ordering::Relaxed),
         commands_processed,
-        net_input_bytes: stats.net_input_bytes.load(Ordering::Relaxed),
-        net_output_bytes: stats.net_output_bytes.load(Ordering::Relaxed),
+        net_input_bytes: counters.net_input_bytes.load(Ordering::Relaxed),
+        net_output_bytes: counters.net_output_bytes.load(Ordering::Relaxed),
         rates,
         syncs: [
-            &stats.full_syncs,
-            &stats.partial_syncs,
-            &stats.refused_partial_syncs,
+            &counters.full_syncs,
+            &counters.partial_syncs,
+            &counters.refused_partial_syncs,
         ]
         .map(|count| count.load(Ordering::Relaxed)),
-        rejected_connections: stats.rejected_connections.load(Ordering::Relaxed),
-        evicted_clients: stats.evicted_clients.load(Ordering::Relaxed),
-        client_query_buffer_limit_disconnections: stats
+        rejected_connections: counters.rejected_connections.load(Ordering::Relaxed),
+        evicted_clients: counters.evicted_clients.load(Ordering::Relaxed),
+        client_query_buffer_limit_disconnections: counters
             .query_limit_disconnections
             .load(Ordering::Relaxed),
-        client_output_buffer_limit_disconnections: stats
+        client_output_buffer_limit_disconnections: counters
             .output_limit_disconnections
             .load(Ordering::Relaxed),
-        eviction_exceeded_ms: stats.eviction_exceeded_us.load(Ordering::Relaxed) / 1000,
-        error_replies: stats.error_replies.load(Ordering::Relaxed) + errors_in_scripts,
-        lazyfree_pending_objects: data.garbage + insight.objects_to_free.load(Ordering::Acquire),
-        lazyfreed_objects: insight.objects_freed.load(Ordering::Relaxed),
+        eviction_exceeded_ms: counters.eviction_exceeded_us.load(Ordering::Relaxed) / 1000,
+        error_replies: counters.error_replies.load(Ordering::Relaxed) + errors_in_scripts,
+        lazyfree_pending_objects: data.garbage + stats.objects_to_free.load(Ordering::Acquire),
+        lazyfreed_objects: stats.objects_freed.load(Ordering::Relaxed),
         acl_denials: shared.store.users.log.totals(),
-        follower_reads: stats.follower_reads.load(Ordering::Relaxed),
-        follower_read_backoffs: stats.follower_read_backoffs.load(Ordering::Relaxed),
+        follower_reads: counters.follower_reads.load(Ordering::Relaxed),
+        follower_read_backoffs: counters.follower_read_backoffs.load(Ordering::Relaxed),
         cross_region_transactions: crossing.transactions.load(Ordering::Relaxed),
         cross_region_batches: crossing.batches.load(Ordering::Relaxed),
         cross_region_runs: crossing.runs.load(Ordering::Relaxed),
-        cross_region_waits: insight.hold_waits.load(Ordering::Relaxed),
+        cross_region_waits: stats.hold_waits.load(Ordering::Relaxed),
     }
 }
 
 /// The counters of each command that was used, by clients or by scripts.
 fn commands(shared: &Shared) -> Vec<CommandCounters> {
     let entries = shared.registry.entries();
-    let times = shared.store.insight.counts.by_id(entries.len());
+    let times = shared.store.stats.counts.by_id(entries.len());
     let figures = entries.iter().zip(times).map(|(entry, times)| {
-        let mut figures = shared.store.stats.command(entry.id);
+        let mut figures = shared.store.counters.command(entry.id);
         figures += shared.store.called.command(entry.spec.name);
         CommandCounters {
             name: entry.spec.name.to_owned(),
@@ -237,7 +237,7 @@ fn commands(shared: &Shared) -> Vec<CommandCounters> {
 
 /// Error counts of clients and of scripts.
 fn errors(shared: &Shared) -> Vec<(String, u64)> {
-    let mut errors = shared.store.stats.errors();
+    let mut errors = shared.store.counters.errors();
     for (code, count) in shared.store.called.errors() {
         *errors.entry(code).or_default() += count;
     }

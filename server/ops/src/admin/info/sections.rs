@@ -3,9 +3,9 @@
 
 use base::config::kind::Choice;
 use base::config::peers;
-use base::insight::process;
 use base::process::supervisor;
 use base::process::version::{self, TINYKV_VERSION};
+use base::stats::process;
 use node::services::backups::BackupFacts;
 use node::services::imports::ImportsFacts;
 use raftstore::EXPIRE_ROUNDS_PER_SECOND;
@@ -424,7 +424,7 @@ fn commandstats(facts: &InfoFacts, text: &mut Text) {
 }
 
 fn latencystats(facts: &InfoFacts, text: &mut Text) {
-    let settings = &facts.settings.insight;
+    let settings = &facts.settings.stats;
     if !settings.latency_tracking || settings.percentiles.is_empty() {
         return;
     }

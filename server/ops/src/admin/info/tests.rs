@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::insight::process;
+use base::stats::process;
 use keyspace::dataset::DatasetStats;
 use node::services::backups::BackupFacts;
 use node::services::imports::{ImportProgress, ImportsFacts};

@@ -8,7 +8,7 @@ mod recorder;
 mod text;
 
 use anyhow::anyhow;
-use base::insight::{Histogram, Insight, LatencyEvent, STAGES};
+use base::stats::{Histogram, LatencyEvent, STAGES, Stats};
 use node::health::findings::SUBJECTS;
 use node::services::Shared;
 use raftstore::Role;
@@ -198,7 +198,7 @@ pub fn render(shared: &Shared) -> String {
     )
     .by("subject", findings);
     regions(&facts.regions, &mut text);
-    durations(&shared.store.insight, &mut text);
+    durations(&shared.store.stats, &mut text);
     let others = facts.links.iter().map(|link| link.store.to_string());
     RECORDER.write(&others.collect::<Vec<_>>(), &mut text);
     text.text
@@ -213,10 +213,10 @@ fn regions(regions: &[RegionFacts], text: &mut Exposition) {
     }
 }
 
-fn durations(insight: &Insight, text: &mut Exposition) {
-    let latencies = insight.counts.latencies();
+fn durations(stats: &Stats, text: &mut Exposition) {
+    let latencies = stats.counts.latencies();
     text.family("slow_commands_total", "Entries added to the slow log.")
-        .plain(insight.slow_log.total());
+        .plain(stats.slow_log.total());
     text.family(
         "read_duration_seconds",
         "Time that the reads of this node's clients took.",
@@ -243,7 +243,7 @@ fn durations(insight: &Insight, text: &mut Exposition) {
             write_histogram(
                 text,
                 &label("event", event.name()),
-                &insight.events.histogram(event),
+                &stats.events.histogram(event),
             );
         }
     }

@@ -6,7 +6,7 @@ use node::health::report::Reports;
 use node::services::Shared;
 use os::logging::{counted, named};
 use storage::ids::{FIRST_REGION, StoreId};
-use storage::proto::insight::Report;
+use storage::proto::stats::Report;
 
 use super::shard::status::Overview;
 

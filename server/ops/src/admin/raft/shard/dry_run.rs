@@ -11,8 +11,8 @@ use node::health::report::{Reports, Topic};
 use node::health::survey;
 use node::services::Shared;
 use storage::level::{CROSS_REGION, SHARDING};
-use storage::proto::insight::Survey;
-use storage::proto::insight::affected::Effect;
+use storage::proto::stats::Survey;
+use storage::proto::stats::affected::Effect;
 
 use super::obstacles;
 use super::status::Overview;

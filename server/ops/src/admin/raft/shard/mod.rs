@@ -20,9 +20,9 @@ use node::health::report::{Reports, Topic};
 use node::services::{AdminCall, Shared};
 use storage::ids::{FIRST_REGION, SLOT_COUNT};
 use storage::level::SHARDING;
-use storage::proto::insight::Finding;
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, Owner};
+use storage::proto::stats::Finding;
 use tokio::time::{sleep, timeout};
 
 use super::{ReplyFormat, text_reply};

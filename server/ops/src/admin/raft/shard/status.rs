@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use base::insight::Measure;
+use base::stats::Measure;
 use node::health::copies::RegionCopies;
 use node::health::findings;
 use node::health::report::Reports;
@@ -12,9 +12,9 @@ use node::services::{Shared, link};
 use os::logging::{counted, list, named};
 use raftstore::Members;
 use storage::ids::{RegionId, StoreId};
-use storage::proto::insight::{Finding, Load, MoveReport};
 use storage::proto::shard::placed_replica::State;
 use storage::proto::shard::{Map, Master, Move, MoveReplica, PlacedReplica, Placement};
+use storage::proto::stats::{Finding, Load, MoveReport};
 use storage::proto::store::{LinkState, Primary};
 use storage::shard::{Shard, Slots, slot_of};
 

@@ -1,6 +1,6 @@
 //! The five stages of a write. They follow each other, and add up to the time that the client's node has measured.
 
-use storage::proto::insight::WriteTimes;
+use storage::proto::stats::WriteTimes;
 
 /// One stage, as shown to operators.
 pub struct WriteStage {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use keyspace::dataset::Lookups;
 use parking_lot::Mutex;
-use storage::proto::insight::Second;
+use storage::proto::stats::Second;
 
 use super::counts::Latencies;
 

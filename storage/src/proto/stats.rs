@@ -33,7 +33,7 @@ pub struct SlowCommand {
     /// commands of the client that ran together, this one included
     #[prost(uint64, tag = "8")]
     pub batch: u64,
-    /// of a write, in the order of base::insight::STAGES
+    /// of a write, in the order of base::stats::STAGES
     #[prost(uint64, repeated, tag = "9")]
     pub stages_us: ::prost::alloc::vec::Vec<u64>,
 }

@@ -47,7 +47,7 @@ pub use top::Measure;
 
 /// All measurements of a node.
 #[derive(Default)]
-pub struct Insight {
+pub struct Stats {
     /// Calls and latencies of commands.
     pub counts: CommandCounts,
     /// SLOWLOG, which is also the log `slow` of COMMANDLOG.
@@ -74,23 +74,23 @@ pub struct Insight {
     pub hold_waits: AtomicU64,
 }
 
-impl Insight {
+impl Stats {
     /// Lets the storage record an event.
     pub fn stopwatch(self: &Arc<Self>, event: LatencyEvent) -> Stopwatch {
-        let insight = Arc::clone(self);
+        let stats = Arc::clone(self);
         Arc::new(move || {
-            let (insight, started) = (Arc::clone(&insight), Instant::now());
-            Box::new(move || insight.events.record(event, started.elapsed()))
+            let (stats, started) = (Arc::clone(&stats), Instant::now());
+            Box::new(move || stats.events.record(event, started.elapsed()))
         })
     }
 
     /// Lets the storage record its reads in [`Self::disk_reads`].
     pub fn read_timer(self: &Arc<Self>) -> ReadTimer {
-        let insight = Arc::clone(self);
+        let stats = Arc::clone(self);
         Arc::new(move |read| {
             let started = Instant::now();
             read();
-            insight.disk_reads.note(started.elapsed());
+            stats.disk_reads.note(started.elapsed());
         })
     }
 

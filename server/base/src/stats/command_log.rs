@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::proto::insight::SlowCommand;
+use storage::proto::stats::SlowCommand;
 
 use super::Threshold;
 

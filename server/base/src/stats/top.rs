@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use storage::proto::insight::Load;
+use storage::proto::stats::Load;
 
 /// With this many names, the light ones are dropped.
 const MAX_NAMES: usize = 1024;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use storage::ids::SLOT_COUNT;
-use storage::proto::insight::{HotSpots, Load};
+use storage::proto::stats::{HotSpots, Load};
 use storage::shard::slot_of;
 
 use super::top::{Measurements, Top};

@@ -1,4 +1,4 @@
-//! Counters for INFO. Calls and times of commands are in [`base::insight`].
+//! Counters for INFO. Calls and times of commands are in [`base::stats`].
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -42,7 +42,7 @@ const MAX_ERROR_CODES: usize = 128;
 
 /// Counters of this process since its start, or since CONFIG RESETSTAT.
 #[derive(Debug, Default)]
-pub struct Stats {
+pub struct Counters {
     commands: Vec<CommandStats>,
     errors: Mutex<BTreeMap<String, u64>>,
     sample: Mutex<Option<RateSample>>,
@@ -80,7 +80,7 @@ pub struct Stats {
     pub memory_peak_bytes: AtomicU64,
 }
 
-impl Stats {
+impl Counters {
     /// Creates counters for `commands` commands.
     pub fn new(commands: usize) -> Self {
         Self {
@@ -206,16 +206,19 @@ mod tests {
 
     #[test]
     fn rates_are_taken_between_two_calls() {
-        let stats = Stats::new(1);
+        let counters = Counters::new(1);
         let start = Instant::now();
-        assert_eq!(stats.rates(start, 0), Rates::default());
-        stats.net_input_bytes.fetch_add(1000, Ordering::Relaxed);
-        assert_eq!(stats.rates(start + MIN_RATE_TIME / 2, 0), Rates::default());
-        let rates = stats.rates(start + Duration::from_millis(500), 50);
-        assert_eq!((rates.commands, rates.input_bytes), (100, 2000));
-        stats.reset();
+        assert_eq!(counters.rates(start, 0), Rates::default());
+        counters.net_input_bytes.fetch_add(1000, Ordering::Relaxed);
         assert_eq!(
-            stats.rates(start + Duration::from_secs(1), 0),
+            counters.rates(start + MIN_RATE_TIME / 2, 0),
+            Rates::default()
+        );
+        let rates = counters.rates(start + Duration::from_millis(500), 50);
+        assert_eq!((rates.commands, rates.input_bytes), (100, 2000));
+        counters.reset();
+        assert_eq!(
+            counters.rates(start + Duration::from_secs(1), 0),
             Rates::default()
         );
     }

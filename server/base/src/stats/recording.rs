@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::proto::insight::Load;
+use storage::proto::stats::Load;
 use storage::random;
 use storage::shard::slot_of;
 

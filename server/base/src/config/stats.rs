@@ -1,4 +1,4 @@
-//! The directives of [`crate::insight`].
+//! The directives of [`crate::stats`].
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use super::directives::Directive;
 use super::fields::{LONG_MAX, bool_of, int_of};
 use super::kind::DirectiveKind;
 use super::settings::Settings;
-use crate::insight::Insight;
+use crate::stats::Stats;
 
 /// The values of the directives for command logs and latency.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,7 +14,7 @@ use crate::insight::Insight;
     missing_docs,
     reason = "each field is documented by its row in this file"
 )]
-pub struct InsightSettings {
+pub struct StatsSettings {
     pub slow_from_us: i64,
     pub slow_log_max_len: u64,
     pub large_request_from_bytes: i64,
@@ -27,24 +27,24 @@ pub struct InsightSettings {
 }
 
 /// No percentile is NaN.
-impl Eq for InsightSettings {}
+impl Eq for StatsSettings {}
 
-impl InsightSettings {
+impl StatsSettings {
     /// Puts these values in force.
-    pub fn apply_to(&self, insight: &Insight) {
-        let Insight {
+    pub fn apply_to(&self, stats: &Stats) {
+        let Stats {
             slow_log,
             large_requests,
             large_replies,
             ..
-        } = insight;
+        } = stats;
         slow_log.configure(self.slow_from_us, self.slow_log_max_len);
         large_requests.configure(self.large_request_from_bytes, self.large_requests_max_len);
         large_replies.configure(self.large_reply_from_bytes, self.large_replies_max_len);
         let spike_from = (self.latency_threshold_ms > 0)
             .then(|| Duration::from_millis(self.latency_threshold_ms));
-        insight.events.set_threshold(spike_from);
-        insight.counts.track_latency(self.latency_tracking);
+        stats.events.set_threshold(spike_from);
+        stats.counts.track_latency(self.latency_tracking);
     }
 }
 
@@ -53,7 +53,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "slowlog-log-slower-than",
         "10000",
-        DirectiveKind::Signed { min: i64::MIN, max: i64::MAX, get: |s| s.insight.slow_from_us, set: |s, value| s.insight.slow_from_us = value },
+        DirectiveKind::Signed { min: i64::MIN, max: i64::MAX, get: |s| s.stats.slow_from_us, set: |s, value| s.stats.slow_from_us = value },
         "Records commands that take at least this many microseconds in the slow log. `0` records every command, and `-1` disables the \
          slow log. The duration of a write includes the time for fsync and replication.",
     )
@@ -62,7 +62,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "slowlog-max-len",
         "128",
-        int_of!(insight.slow_log_max_len, 0, LONG_MAX),
+        int_of!(stats.slow_log_max_len, 0, LONG_MAX),
         "The maximum number of entries in the slow log.",
     )
     .aliases(&["commandlog-slow-execution-max-len"])
@@ -70,7 +70,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "commandlog-request-larger-than",
         "1048576",
-        DirectiveKind::Signed { min: -1, max: i64::MAX, get: |s| s.insight.large_request_from_bytes, set: |s, value| s.insight.large_request_from_bytes = value },
+        DirectiveKind::Signed { min: -1, max: i64::MAX, get: |s| s.stats.large_request_from_bytes, set: |s, value| s.stats.large_request_from_bytes = value },
         "Records commands whose request has at least this many bytes in the `COMMANDLOG` of large requests. `0` records every command, \
          and `-1` disables this log.",
     )
@@ -78,14 +78,14 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "commandlog-large-request-max-len",
         "128",
-        int_of!(insight.large_requests_max_len, 0, LONG_MAX),
+        int_of!(stats.large_requests_max_len, 0, LONG_MAX),
         "The maximum number of entries in the `COMMANDLOG` of large requests.",
     )
     .run_time(),
     Directive::new(
         "commandlog-reply-larger-than",
         "1048576",
-        DirectiveKind::Signed { min: -1, max: i64::MAX, get: |s| s.insight.large_reply_from_bytes, set: |s, value| s.insight.large_reply_from_bytes = value },
+        DirectiveKind::Signed { min: -1, max: i64::MAX, get: |s| s.stats.large_reply_from_bytes, set: |s, value| s.stats.large_reply_from_bytes = value },
         "Records commands whose reply has at least this many bytes in the `COMMANDLOG` of large replies. `0` records every command, and \
          `-1` disables this log.",
     )
@@ -93,14 +93,14 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "commandlog-large-reply-max-len",
         "128",
-        int_of!(insight.large_replies_max_len, 0, LONG_MAX),
+        int_of!(stats.large_replies_max_len, 0, LONG_MAX),
         "The maximum number of entries in the `COMMANDLOG` of large replies.",
     )
     .run_time(),
     Directive::new(
         "latency-monitor-threshold",
         "0",
-        int_of!(insight.latency_threshold_ms, 0, LONG_MAX),
+        int_of!(stats.latency_threshold_ms, 0, LONG_MAX),
         "Makes the latency monitor (`LATENCY`) record events that take at least this many milliseconds. `0` disables the latency monitor. \
          The monitored events are commands, fsyncs, checkpoints, compactions, elections, and loading large collections from disk.",
     )
@@ -108,7 +108,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "latency-tracking",
         "yes",
-        bool_of!(insight.latency_tracking),
+        bool_of!(stats.latency_tracking),
         "Maintains a latency histogram for each command. `LATENCY HISTOGRAM` and `INFO latencystats` report the histograms.",
     )
     .run_time(),
@@ -122,7 +122,7 @@ pub const ROWS: &[Directive] = &[
 ];
 
 fn get_percentiles(settings: &Settings) -> String {
-    let words = settings.insight.percentiles.iter().map(f64::to_string);
+    let words = settings.stats.percentiles.iter().map(f64::to_string);
     words.collect::<Vec<_>>().join(" ")
 }
 
@@ -133,6 +133,6 @@ fn set_percentiles(settings: &mut Settings, words: &[String]) -> Result<(), Stri
         Err(_) => Err("Invalid latency-tracking-info-percentiles parameters"),
     };
     let words = words.iter().filter(|word| !word.is_empty());
-    settings.insight.percentiles = words.map(parse).collect::<Result<_, _>>()?;
+    settings.stats.percentiles = words.map(parse).collect::<Result<_, _>>()?;
     Ok(())
 }
