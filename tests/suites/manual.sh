@@ -7,6 +7,7 @@ need python3 python3
 need redis-cli redis-tools
 need redis-server redis-server
 need openssl openssl
+need haproxy haproxy
 need ss iproute2
 need unshare util-linux
 need useradd passwd

@@ -25,9 +25,12 @@ certificate() {
 
 CERTS=$WORK/certs
 mkdir "$CERTS"
-openssl req -x509 -newkey rsa:2048 -nodes -subj "/CN=authority" -days 2 -keyout "$CERTS/ca.key" -out "$CERTS/ca.crt" 2>/dev/null
+openssl req -x509 -newkey rsa:2048 -nodes -subj "/CN=authority" -days 2 -addext keyUsage=critical,keyCertSign,cRLSign \
+    -keyout "$CERTS/ca.key" -out "$CERTS/ca.crt" 2>/dev/null
 certificate server serverAuth
 certificate client clientAuth
+# Python verifies this strictly from version 3.13 on.
+quietly openssl verify -x509_strict -CAfile "$CERTS/ca.crt" "$CERTS/server.crt" "$CERTS/client.crt"
 
 SERVER=(--tls-cert-file "$CERTS/server.crt" --tls-key-file "$CERTS/server.key" --tls-ca-cert-file "$CERTS/ca.crt")
 CLIENT=(--tls --cacert "$CERTS/ca.crt" --cert "$CERTS/client.crt" --key "$CERTS/client.key")

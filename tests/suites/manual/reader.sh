@@ -110,20 +110,23 @@ session() {
 
 MACHINES=()
 
-# systemctl start tinykv: on all machines where it does not run, as the unit in the manual does it.
+# systemctl start tinykv: on all machines where it does not run, as the unit in the manual does it. The machines share one
+# configuration file, so options replace the lines that differ between them.
 systemctl() {
-    local id
+    local id own certificate
     [ "$*" = "start tinykv" ]
     for id in 1 2 3; do
         kill -0 "${MACHINES[id]:-none}" 2>/dev/null && continue
+        own=/etc/tinykv/node$id certificate=()
+        [ ! -e "$own.crt" ] || certificate=(--tls-cert-file "$own.crt" --tls-key-file "$own.key")
         install -d -o tinykv -m 700 /var/lib/tinykv "/var/lib/tinykv/$id" /var/log/tinykv
         in_background setpriv --reuid tinykv --regid tinykv --init-groups tinykv-server /etc/tinykv/tinykv.conf --supervised systemd \
-            --node-id "$id" --bind "10.0.0.$id" --dir "/var/lib/tinykv/$id" --logfile "/var/log/tinykv/$id.log" &
+            --node-id "$id" --bind "10.0.0.$id" --dir "/var/lib/tinykv/$id" --logfile "/var/log/tinykv/$id.log" "${certificate[@]}" &
         MACHINES[id]=$!
     done
 }
 
-# three_machines: a cluster as the manual founds it; sets password.
+# three_machines [DIRECTIVE]: a cluster as the manual founds it; sets password.
 three_machines() {
     password=secret
     useradd --system tinykv
@@ -132,6 +135,7 @@ three_machines() {
 cluster-peers 1@10.0.0.1:6379,2@10.0.0.2:6379,3@10.0.0.3:6379
 cluster-secret change-me-change-me
 requirepass $password
+${1:-}
 END
     systemctl start tinykv
     settle
@@ -143,6 +147,55 @@ lose_disk_of() {
     redis-cli -h "10.0.0.$1" -a "$password" shutdown
     wait "${MACHINES[$1]}"
     find "/var/lib/tinykv/$1" -mindepth 1 -delete
+}
+
+# crash ID: kills the node of this machine.
+crash() {
+    kill -KILL "$(pgrep -P "${MACHINES[$1]}")"
+    wait "${MACHINES[$1]}"
+    sed -i "/ --node-id $1 /d" "$FAILED"
+}
+
+# ---- A load balancer in front of the three machines ----
+
+# machine_for_balancer ADDRESS: adds the address, and waits until all nodes follow a leader.
+machine_for_balancer() {
+    local id
+    ip address add "$1/24" dev lo
+    # HAProxy sizes its tables by this limit, which is about a billion in some containers.
+    ulimit -n 1024
+    for id in 1 2 3; do
+        becomes hello redis-cli -h "10.0.0.$id" -a "$password" get greeting
+    done
+}
+
+# balancer_survives_kill ADDRESS: after the leader is killed, every new connection is served. Sets SURVIVORS to the ids of the others.
+balancer_survives_kill() {
+    local leader id count
+    leader=$(raft_field leader_id -h "$1" -a "$password")
+    SURVIVORS=($((leader % 3 + 1)) $(((leader + 1) % 3 + 1)))
+    crash "$leader"
+    for id in "${SURVIVORS[@]}"; do
+        becomes OK redis-cli -h "10.0.0.$id" -a "$password" set greeting again
+    done
+    # The balancer takes the nodes in turn, so each one is due twice.
+    for count in 1 2 3 4 5 6; do
+        [ "$(redis-cli -h "$1" -a "$password" incr served)" = "$count" ]
+    done
+}
+
+# balancer_drops_unready_node ADDRESS: after a second kill, the last node still accepts connections, but has no quorum. Only its /readyz
+# tells the balancer, which must then disconnect the node's clients.
+balancer_drops_unready_node() {
+    local last=10.0.0.${SURVIVORS[1]} connection reply
+    until [ "${reply:-}" = "$last" ]; do
+        exec {connection}<>"/dev/tcp/$1/6379"
+        printf 'AUTH %s\r\nCLIENT INFO\r\n' "$password" >&"$connection"
+        reply=$(sed -n 's/.* laddr=\([0-9.]*\):.*/\1/;T;p;q' <&"$connection")
+    done
+    crash "${SURVIVORS[0]}"
+    timeout 20 cat <&"$connection"
+    [ "$(redis-cli -h "$last" -a "$password" ping)" = PONG ]
 }
 
 # ---- What other sections take for granted ----
