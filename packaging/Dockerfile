@@ -22,6 +22,7 @@ RUN groupadd --system --gid 999 tinykv \
     && install -d -o tinykv -g tinykv -m 700 /data \
     && ln -s tinykv-entrypoint /usr/local/bin/redis-server \
     && ln -s tinykv-entrypoint /usr/local/bin/valkey-server \
+    && ln -s tinykv-server /usr/local/bin/tinykv-test-server \
     && apt-get update \
     && apt-get install -y --no-install-recommends redis-tools ca-certificates curl \
     && rm -rf /var/lib/apt/lists/*

@@ -1,7 +1,7 @@
 //! Shared fixtures for the microbenchmarks in `benches/benches`.
 //!
-//! The microbenchmarks measure parts of `resp`, `storage`, `state_machine` and `raftstore` within one process. No production crate depends on
-//! this library. It provides:
+//! The microbenchmarks measure parts of `resp`, `storage`, `keyspace`, `state_machine` and `raftstore` within one process. No production
+//! crate depends on this library. It provides:
 //!
 //! - Keys and values of the same form as in the comparison with redis-server: [`key`], [`draws`] and [`VALUE`].
 //! - A dataset that is filled with these keys: [`open`] creates it, and [`set_all`] writes the keys.

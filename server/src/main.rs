@@ -1,5 +1,6 @@
 //! The program `tinykv-server`: reads its arguments, starts the log, and serves until it is told to stop.
 
+use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
@@ -13,6 +14,7 @@ use base::process::open_files;
 use base::process::privacy;
 use base::process::version::TINYKV_VERSION;
 use ops::playground::{self, PlaygroundArgs};
+use ops::temporary::test_server;
 use ops::transfer::backup::BackupTask;
 use os::allocator;
 use os::allocator::Mimalloc;
@@ -32,7 +34,13 @@ fn main() -> ExitCode {
 
 /// Does what the arguments ask for. An error says what is wrong with them.
 fn run() -> anyhow::Result<ExitCode> {
-    let mut args = std::env::args_os().skip(1).peekable();
+    let mut args = std::env::args_os().peekable();
+    if args
+        .next()
+        .is_some_and(|program| test_server::is_named_by(&program))
+    {
+        return run_test_server(args);
+    }
     let backup = args.next_if_eq("--backup");
     let task = backup.map(|_| BackupTask::parse(&mut args)).transpose()?;
     let mut args = args.collect();
@@ -50,6 +58,19 @@ fn run() -> anyhow::Result<ExitCode> {
                 (None, Some(request)) => exit_code(playground::run(&request, &config.snapshot())),
                 (None, None) => serve(*config),
             });
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn run_test_server(args: impl Iterator<Item = OsString>) -> anyhow::Result<ExitCode> {
+    match source::from_test_server_args(args)? {
+        Invocation::Help => print!("{}", document::usage()),
+        Invocation::DefaultConfig => print!("{}", document::default_config()),
+        Invocation::Version => println!("{}", test_server::version()),
+        Invocation::Serve(config) => {
+            let (config, _directory) = test_server::isolate(*config)?;
+            return Ok(serve(config));
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -87,6 +108,10 @@ fn serve(config: Config) -> ExitCode {
         tracing::warn!("{notice}");
     }
     match settings.appendfsync {
+        _ if settings.is_disposable => tracing::warn!(
+            "this is a test server: nothing is kept. It starts empty in {}, and deletes that directory when it stops",
+            settings.dir.display()
+        ),
         _ if settings.memory_only => tracing::warn!(
             "memory-only yes: OK means that a majority of the nodes has a write in memory. If a majority crashes, or a single node without \
              a cluster, all keys can be lost"
@@ -106,6 +131,10 @@ fn serve(config: Config) -> ExitCode {
     };
     match server::server::run(config) {
         Ok(ExitReason::Stopped) => ExitCode::SUCCESS,
+        // The new process would not be a test server, and would open the configured directory.
+        Ok(ExitReason::Restart) if settings.is_disposable => {
+            refuse("a test server cannot restart, because it keeps nothing: start a new one")
+        }
         Ok(ExitReason::Restart) => refuse(&start_again()),
         Err(error) => {
             tracing::error!("cannot serve: {error:#}");

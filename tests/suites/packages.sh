@@ -68,6 +68,7 @@ contents() {
     dpkg-deb --extract "$WORK"/packages/*-2_*.deb "$WORK/package"
     for tree in "$WORK/package/usr" "$WORK/archive"; do
         [ "$("$tree/bin/tinykv-server" --version)" = "$("$TINYKV_BIN" --version)" ] || fail "$tree has another server"
+        "$tree/bin/tinykv-test-server" --version | holds "^TinyKV test server" || fail "$tree has no test server"
         diff <(cd docs && find . -name '*.md' -o -name '*.svg' -o -name '*.png' | grep -v '^./site/' | sort) \
             <(cd "$tree/share/doc/tinykv/docs" && find . -type f | sort) ||
             fail "$tree has other pages than docs"

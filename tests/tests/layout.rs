@@ -47,7 +47,8 @@ const MAY_USE: &[(&str, &[(&str, &str)])] = &[
     (
         "server/ops",
         &[
-            ("playground", "cluster"),
+            ("playground", "temporary cluster"),
+            ("temporary", "cluster"),
             ("admin", "transfer sharding cluster"),
             ("transfer", "cluster"),
             ("sharding", ""),

@@ -1,8 +1,8 @@
 //! Foundations that the upper crates of the server share: configuration, access control, statistics, sessions, notifications and
 //! the setup of the process.
 //!
-//! This crate builds on `commands`, `search`, `os` and the crates below them. It is used by `state_machine` and `raftstore`, and by all crates
-//! above them.
+//! This crate builds on `commands`, `search`, `os` and the crates below them. It is used by `state_machine` and `raftstore`, and by all
+//! crates above them.
 //!
 //! | Module | Contents |
 //! |---|---|

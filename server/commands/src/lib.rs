@@ -1,8 +1,8 @@
 //! The data commands of Redis, such as GET, HSET and XADD: their metadata, handlers and documentation.
 //!
-//! This crate builds on `storage` for the data types, `resp` for replies, `lua` for scripts and `search` for search indexes. `state_machine` runs
-//! the handlers, and `modules` adds more command families through [`Families`]. Connection commands are in `node`, and admin commands are
-//! in `ops`.
+//! This crate builds on `keyspace` for the data types, `resp` for replies, `lua` for scripts and `search` for search indexes.
+//! `state_machine` runs the handlers, and `modules` adds more command families through [`Families`]. Connection commands are in `node`, and
+//! admin commands are in `ops`.
 //!
 //! Each command family has its own module, such as [`string`], [`hash`] or [`zset`]. The module starts with a table, `COMMANDS`, that has
 //! one [`spec::DataCommand`] row per command. [`rows`] iterates over the rows of all families. The families share these main modules:

@@ -7,6 +7,7 @@
 //! | Module | Contents |
 //! |---|---|
 //! | [`playground`] | `tinykv-server --playground`, which runs a temporary cluster as child processes |
+//! | [`temporary`] | `tinykv-test-server`, and the temporary directory that it and the playground use |
 //! | [`admin`] | The admin commands, such as ACL, CONFIG, INFO, CLUSTER, SAVE and `RAFT.*` |
 //! | [`transfer`] | Data that enters or leaves the cluster: imports, replication from Redis (REPLICAOF), backups and restores |
 //! | [`sharding`] | The balancer, replica placement, and the movement of slots between Regions (shards) |
@@ -16,4 +17,5 @@ pub mod admin;
 pub mod cluster;
 pub mod playground;
 pub mod sharding;
+pub mod temporary;
 pub mod transfer;

@@ -264,6 +264,8 @@ async fn become_ready(
     until_level_is_in_force(shared).await;
     let socket = Some(settings.unixsocket.clone()).filter(|path| !path.is_empty());
     let places = list(addresses.iter().map(ToString::to_string).chain(socket));
+    // Redis's line, for which tools such as Testcontainers wait.
+    tracing::info!("* Ready to accept connections");
     tracing::info!("ready to accept connections at {places}");
     supervisor::ready(settings);
     std::future::pending().await

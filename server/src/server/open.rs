@@ -64,7 +64,10 @@ fn part_of_memory(settings: &Settings, bytes: u64, parts: u64) -> u64 {
 pub(super) fn open_reserve(settings: &Settings) -> anyhow::Result<Arc<Reserve>> {
     let dir = &settings.dir;
     dirs::make(dir).with_context(|| cannot_create(settings))?;
-    let reserve = Reserve::open(dir);
+    let reserve = match settings.is_disposable {
+        true => Reserve::open_empty(dir),
+        false => Reserve::open(dir),
+    };
     Ok(Arc::new(reserve.with_context(|| {
         format!("cannot reserve disk space in {}", dir.display())
     })?))

@@ -2,7 +2,7 @@
 //! own Raft group).
 //!
 //! `raftstore` passes each committed entry to a [`Machine`]. The machine runs the handlers of `commands` and the scripts of `lua` on the
-//! Region's dataset, which `storage` provides.
+//! Region's dataset, which `keyspace` provides.
 //!
 //! Execution is deterministic: the time and the random seed come only from the entry's header. There are two kinds of errors. An error of a
 //! command is that command's reply, and is the same on every replica. An error returned by this crate is fatal, because a replica that

@@ -1,6 +1,6 @@
 //! The network transport between nodes. It carries Raft messages, forwarded requests and snapshots.
 //!
-//! This crate builds on `base` and `storage`. `node` and the crates above it send through a [`Transport`], and incoming messages are
+//! This crate builds on `os` and `storage`. `node` and the crates above it send through a [`Transport`], and incoming messages are
 //! delivered to a [`Handler`].
 //!
 //! Every node listens on its bus port and connects to every other node. The node that opens a connection is the *dialer*, and the other

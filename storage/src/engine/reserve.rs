@@ -77,6 +77,11 @@ impl Reserve {
         Self::with_size(dir, LEAST_BYTES.min(part) / STEP_BYTES * STEP_BYTES)
     }
 
+    /// A reserve without a minimum size, for a directory whose data need not survive a full disk.
+    pub fn open_empty(dir: &Path) -> Result<Self> {
+        Self::with_size(dir, 0)
+    }
+
     fn with_size(dir: &Path, least_bytes: u64) -> Result<Self> {
         let mut options = OpenOptions::new();
         let options = options.read(true).write(true).create(true).truncate(false);

@@ -29,6 +29,20 @@ def test_without_a_password_only_the_container_itself_is_served(engine: Engine) 
 
 
 @pytest.mark.parametrize(
+    ("command", "password"),
+    [
+        ("redis-server '--requirepass secret'", "secret"),
+        ("redis-server --requirepass secret", "secret"),
+        ("tinykv-test-server --protected-mode no", None),
+    ],
+)
+def test_the_commands_of_testcontainers_serve_other_hosts(engine: Engine, command: str, password: str | None) -> None:
+    container = run(engine, command)
+    engine.until("it is ready", lambda: "* Ready to accept connections" in engine.log(container).read_text())
+    assert ask(container, "INCR", "visits", password=password) == 1
+
+
+@pytest.mark.parametrize(
     ("arguments", "folder"),
     [
         ("--maxclients 77", "data"),

@@ -73,6 +73,7 @@ mod stats;
 mod status_page;
 mod streams;
 mod supervised;
+mod test_server;
 mod tls;
 mod tracking;
 mod transactions;

@@ -360,6 +360,13 @@ fn the_leader_is_removed_by_one_command() {
     verdict.check_undisturbed();
     wait_for_voters(&second, "2");
     verdict.check(&mut third.client());
+    until("the status warns about two voters", || {
+        let lines = second.client().lines(&["RAFT.INFO", "TEXT"]);
+        lines
+            .last()?
+            .contains("one more failure stops the cluster")
+            .then_some(())
+    });
     let reported = error(&mut first.client(), &["GET", "key"]);
     assert!(reported.contains("no longer a member"), "{reported}");
     // Asked of another node, the leader goes as well.

@@ -228,3 +228,21 @@ fn changes_of_the_catalog_alone_start_a_checkpoint() {
         });
     }
 }
+
+#[test]
+fn every_node_reports_a_function_that_runs_on_the_leader() {
+    let cluster = Cluster::start(&[]);
+    let follower = &cluster.nodes[(cluster.leader(None) + 1) % cluster.nodes.len()];
+    let mut caller = follower.client();
+    let library = "#!lua name=l\nredis.register_function('f', function() while true do end end)";
+    assert_eq!(caller.text(&["FUNCTION", "LOAD", library]), "l");
+    caller.send(b"FCALL f 0\r\n").expect("sent");
+    for node in &cluster.nodes {
+        until("FUNCTION STATS shows the function", || {
+            let stats = node.client().call(&["FUNCTION", "STATS"]).ok()?;
+            (!stats.as_slice()?[1].is_null()).then_some(())
+        });
+    }
+    assert_eq!(follower.client().text(&["FUNCTION", "KILL"]), "OK");
+    assert!(caller.reply().expect("a reply").is_error());
+}

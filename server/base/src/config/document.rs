@@ -181,6 +181,8 @@ Usage: tinykv-server [/path/to/tinykv.conf] [--name value...]... [-]
        tinykv-server --default-config   print a configuration file that documents every directive
        tinykv-server --backup list | check | export FILE  [/path/to/tinykv.conf] [--name value...]...
                                         list or verify backups, or export a backup as an RDB file
+       tinykv-test-server [--name value...]...
+                                        through a link of this name: run a disposable node for a test suite
        tinykv-server -v | -V | --version
        tinykv-server -h | --help
 

@@ -23,6 +23,7 @@
 //! | [`source`] | files, `include`, the command line |
 //! | `settle`, `advice` | turns lines into values, and reports wrong and ignored lines; what to do about them |
 //! | `text`, `include` | encodings and line ends of files; wildcards in `include` |
+//! | `disposable` | the rules for `tinykv-test-server` |
 //! | `overlay` | the settings of the cluster, on top of this node's own values |
 //! | [`rewrite`] | CONFIG REWRITE |
 //! | [`document`] | `tinykv.conf`, `--help` and the reference in `docs/configuration.md` |
@@ -36,6 +37,7 @@ pub mod clients_limit;
 mod cluster;
 pub mod collections;
 pub mod directives;
+mod disposable;
 pub mod document;
 mod fields;
 mod forms;

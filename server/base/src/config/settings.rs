@@ -177,6 +177,8 @@ pub struct Settings {
     pub allow_bootstrap: bool,
     pub self_repair: bool,
     pub accept_data_loss: bool,
+    /// This is `tinykv-test-server`. No directive sets it.
+    pub is_disposable: bool,
 }
 
 /// When the raft log is made durable.
@@ -463,6 +465,7 @@ impl Settings {
             allow_bootstrap: true,
             self_repair: false,
             accept_data_loss: false,
+            is_disposable: false,
         }
     }
 
@@ -598,6 +601,7 @@ impl Settings {
                 "there is nothing to listen on: give port, tls-port or unixsocket".to_owned(),
             );
         }
+        self.check_disposable()?;
         self.tls.check()?;
         self.check_memory_only()?;
         if !self.cluster_secret.is_empty() && !self.cluster_secret_file.is_empty() {

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 
 use super::settings::Settings;
 use super::settle::settle;
-use super::{Config, advice, include, lines, text};
+use super::{Config, advice, disposable, include, lines, text};
 
 /// The deepest nesting of includes. Deeper nesting counts as a cycle.
 const INCLUDE_DEPTH_MAX: usize = 16;
@@ -105,10 +105,30 @@ struct ConfigReader {
     complaints: Vec<Complaint>,
     /// Stops all further includes: a cycle through wildcards would take exponential time.
     has_circle: bool,
+    is_disposable: bool,
 }
 
 /// Reads the arguments after the program's name: `[file | -] [--name value...]... [-]`, as redis-server has them.
 pub fn from_args(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, ConfigError> {
+    read_args(ConfigReader::default(), args)
+}
+
+/// Like [`from_args`], for `tinykv-test-server`.
+pub fn from_test_server_args(
+    args: impl IntoIterator<Item = OsString>,
+) -> Result<Invocation, ConfigError> {
+    let reading = ConfigReader {
+        assignments: vec![disposable::default_line()],
+        is_disposable: true,
+        ..ConfigReader::default()
+    };
+    read_args(reading, args)
+}
+
+fn read_args(
+    mut reading: ConfigReader,
+    args: impl IntoIterator<Item = OsString>,
+) -> Result<Invocation, ConfigError> {
     let args: Result<Vec<_>, _> = args.into_iter().map(OsString::into_string).collect();
     let args = args.map_err(|arg| {
         let complaint = ConfigOrigin::CommandLine.error(format!("{arg:?} is not UTF-8"));
@@ -126,7 +146,6 @@ pub fn from_args(args: impl IntoIterator<Item = OsString>) -> Result<Invocation,
         Some((first, rest)) if !first.starts_with('-') => (Some(absolute(first)), rest),
         _ => (None, args.as_slice()),
     };
-    let mut reading = ConfigReader::default();
     if let Some(file) = &file {
         reading.file(file, 0);
     }
@@ -159,7 +178,8 @@ pub(super) fn read_settings(file: &Path) -> Result<Settings, ConfigError> {
 impl ConfigReader {
     /// The values in force, and the notices for the operator.
     fn settle(mut self) -> Result<(Settings, Vec<String>), ConfigError> {
-        let settled = settle(&self.assignments);
+        let mut settled = settle(&self.assignments);
+        settled.settings.is_disposable = self.is_disposable;
         let contradiction = settled.contradiction(&self.assignments);
         self.complaints.extend(settled.complaints);
         self.complaints.extend(contradiction);

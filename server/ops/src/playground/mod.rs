@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `request` | takes `--playground` and `--chaos` from the command line, and refuses options that cannot go to all nodes |
 //! | `plan` | the ports and the arguments of each node |
-//! | `folder`, `group` | the temporary folder; the process group of the nodes |
+//! | `group` | the process group of the nodes |
 //! | `node` | starts, probes and kills one process |
 //! | `link` | a proxy that gives the status page one address |
 //! | `chaos` | which node is killed, and when |
@@ -18,7 +18,6 @@
 
 mod chaos;
 mod counter;
-mod folder;
 mod group;
 mod link;
 mod load;
@@ -36,8 +35,8 @@ use futures_util::future::{join_all, select_all};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 
+use crate::temporary::TemporaryDirectory;
 use chaos::Chaos;
-use folder::Folder;
 use group::ProcessGroup;
 use link::PlaygroundLink;
 use load::Workload;
@@ -86,7 +85,7 @@ struct Playground {
     /// Declared before `folder`, so that the nodes are killed before the folder is deleted.
     nodes: Vec<ChildNode>,
     _group: ProcessGroup,
-    folder: Folder,
+    folder: TemporaryDirectory,
     link: PlaygroundLink,
     screen: Screen,
     /// The index of the last known leader, while its process runs.
@@ -100,7 +99,7 @@ impl Playground {
     async fn start(plan: PlaygroundPlan) -> anyhow::Result<Self> {
         let link = PlaygroundLink::open(&plan).await?;
         let group = ProcessGroup::create()?;
-        let folder = Folder::create()?;
+        let folder = TemporaryDirectory::create("tinykv-playground")?;
         let screen = Screen::new();
         screen.starting(plan.ports.len(), folder.path());
         Ok(Self {

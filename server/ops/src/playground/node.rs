@@ -14,9 +14,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::folder::Folder;
 use super::group::ProcessGroup;
 use super::plan::HOST;
+use crate::temporary::TemporaryDirectory;
 
 /// How long a node stays down. The status page refreshes every two seconds, so it shows the gap.
 pub(super) const DOWNTIME: Duration = Duration::from_secs(3);
@@ -80,7 +80,7 @@ impl ChildNode {
         id: usize,
         (port, metrics_port): (u16, u16),
         args: Vec<OsString>,
-        folder: &Folder,
+        folder: &TemporaryDirectory,
         group: &ProcessGroup,
     ) -> io::Result<Self> {
         let log = folder.path().join(format!("node-{id}.log"));

@@ -11,11 +11,11 @@ use base::acl::PasswordHash;
 use base::config::Settings;
 use base::config::peers::BUS_PORT_OFFSET;
 
-use super::folder::Folder;
 use super::group::ProcessGroup;
 use super::node::ChildNode;
 use super::request::PlaygroundArgs;
 use crate::cluster::identity::random_hex;
+use crate::temporary::TemporaryDirectory;
 
 /// Where all nodes are reached.
 pub(super) const HOST: &str = "127.0.0.1";
@@ -163,7 +163,7 @@ impl PlaygroundPlan {
 
     pub(super) fn start_nodes(
         &self,
-        folder: &Folder,
+        folder: &TemporaryDirectory,
         group: &ProcessGroup,
     ) -> anyhow::Result<Vec<ChildNode>> {
         let peer =

@@ -83,6 +83,12 @@ impl<'a> ClusterStatus<'a> {
                 ("warn", format!("The cluster is still available: {how}."))
             }
             (Ok(_), 1) => ("good", "This node runs alone.".to_owned()),
+            (Ok(how), all) if self.voters() == 2 => (
+                "warn",
+                format!(
+                    "All {all} nodes are up to date, and {how}. With only 2 voters, one more failure stops the cluster: add a third."
+                ),
+            ),
             (Ok(how), all) => (
                 "good",
                 format!("All {all} nodes are up to date, and {how}."),
@@ -90,6 +96,11 @@ impl<'a> ClusterStatus<'a> {
         };
         sentences.push(service);
         (tone, sentences.join(" "))
+    }
+
+    fn voters(&self) -> usize {
+        let members = self.shared.regions.root().members();
+        members.list.iter().filter(|it| it.voter).count()
     }
 
     /// Returns how all slots are served, or as the error a sentence that says which slots are not.

@@ -1,7 +1,7 @@
-//! The temporary folder with the nodes' data and logs.
+//! A temporary directory that is deleted however its process ends.
 //!
-//! A process that gets SIGKILL cannot clean up. So a shell reads a pipe that the playground and all nodes hold open, and deletes the
-//! folder when the last of them has exited. Being a shell, it also survives `killall -9 tinykv-server`.
+//! A process that gets SIGKILL cannot clean up. So a shell reads a pipe that this process and its nodes hold open, and deletes the
+//! directory when the last of them has exited. Being a shell, it also survives `killall -9 tinykv-server`.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, PipeWriter};
@@ -19,22 +19,23 @@ const CLEANER: &str = r#"trap '' HUP INT TERM; read -r line; rm -rf -- "$0""#;
 
 const NAME_DIGITS: usize = 8;
 
-/// The folder, accessible only to its owner. Dropping it deletes it.
-pub(super) struct Folder {
+/// A new directory in TMPDIR, accessible only to its owner. Dropping it deletes it.
+pub struct TemporaryDirectory {
     path: PathBuf,
     pipe: PipeWriter,
     cleaner: Child,
 }
 
-impl Folder {
-    pub(super) fn create() -> anyhow::Result<Self> {
-        let name = format!("tinykv-playground-{}", &random_hex()?[..NAME_DIGITS]);
+impl TemporaryDirectory {
+    /// Creates a directory whose name starts with `prefix`.
+    pub(crate) fn create(prefix: &str) -> anyhow::Result<Self> {
+        let name = format!("{prefix}-{}", &random_hex()?[..NAME_DIGITS]);
         let path = std::path::absolute(std::env::temp_dir().join(name))?;
         let (end, pipe) = io::pipe()?;
         let created = DirBuilder::new().mode(0o700).create(&path);
         created.with_context(|| {
             format!(
-                "cannot create {}; set TMPDIR to another folder",
+                "cannot create {}; set TMPDIR to another directory",
                 path.display()
             )
         })?;
@@ -44,11 +45,11 @@ impl Folder {
             .stdin(end)
             .stdout(Stdio::null())
             .stderr(Stdio::null())
-            // A signal to the playground's process group must not reach the shell.
+            // A signal to this process's group must not reach the shell.
             .process_group(0)
             .spawn()
             .inspect_err(|_| drop(fs::remove_dir(&path)))
-            .context("the playground needs /bin/sh")?;
+            .context("cannot start /bin/sh, which deletes the temporary directory at the end")?;
         Ok(Self {
             path,
             pipe,
@@ -56,17 +57,17 @@ impl Folder {
         })
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     /// A handle of the pipe. The shell waits for every process that holds one.
-    pub(super) fn hold(&self) -> io::Result<PipeWriter> {
+    pub(crate) fn hold(&self) -> io::Result<PipeWriter> {
         self.pipe.try_clone()
     }
 }
 
-impl Drop for Folder {
+impl Drop for TemporaryDirectory {
     fn drop(&mut self) {
         if let Err(error) = remove_if_there(&self.path) {
             eprintln!(
