@@ -47,9 +47,9 @@ begin_tests
 export PATH=$CACHE/helm/env/bin:$PATH HELM3=$CACHE/helm3/env/bin/helm KUBECONFIG=$WORK/kubeconfig
 PYTEST=("$PYTHON" -B -m pytest --tb=short -p no:cacheprovider --basetemp "$WORK/tests" "$@")
 if is_short; then
-    "${PYTEST[@]}" -q "$HERE/test_templates.py"
+    "${PYTEST[@]}" -q "$HERE/test_templates.py" "$HERE/test_scripts.py"
 else
     make_images
     "$HERE/cluster.sh" "$WORK" "${PYTEST[@]}" -v --durations 0 --durations-min 10 "$HERE"
-    echo "not tested: cert-manager, the Prometheus operator, a network that enforces policies, a driver that grows volumes"
+    echo "not tested: Argo CD itself, cert-manager, the Prometheus operator, a network that enforces policies, a driver that grows volumes"
 fi

@@ -1,40 +1,32 @@
-# shellcheck shell=bash disable=SC2154 # It follows api.sh and cluster.sh.
+# shellcheck shell=bash disable=SC2154 # It follows api.sh, cluster.sh and pods.sh.
 # Runs after Helm has changed the objects. It replaces the pods, and sets what the cluster keeps in its log: the users and the mode.
 # Each argument is "USER RULE...". It can be interrupted and run again at any time.
 
-# visit POD: evicts the pod if it is outdated, and prints its state unless it is done. The disruption budget decides about the eviction:
-# no ready pod stops while another one is not ready.
+# visit POD: evicts the pod if it is outdated, and prints its state unless it is done.
 visit() {
     request GET "$PODS/$1"
-    if [[ $status != 200 || -n $(field metadata deletionTimestamp) ]]; then
+    if is_stopping; then
         echo "$1 stops."
-    elif [ "$(field metadata ' *controller-revision-hash')" != "$revision" ]; then
-        # With the UID, a successor of the same name is safe.
-        request POST "$PODS/$1/eviction" json '{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "'"$1"'"},
-            "deleteOptions": {"preconditions": {"uid": "'"$(field metadata uid)"'"}}}'
-        if [[ $status == 2* ]]; then echo "$1 stops."; else echo "$1 waits for the others."; fi
+    elif is_outdated; then
+        evict "$1"
     elif [[ $answer != *" running:"* && $answer =~ restartCount:\ ([3-9]|[0-9]{2}) ]]; then
         echo "$1 crashes."
     elif [[ $answer == *"reason: Unschedulable"* ]]; then
         echo "$1 finds no machine: see kubectl describe pod $1."
-    elif [[ $answer != *$'status: "True"\n    type: Ready'* ]]; then
+    elif ! is_ready; then
         echo "$1 is not ready."
     fi
 }
 
 replace_pods() {
-    local revision states ordinal
-    # Without the budget, every eviction would succeed at once.
-    api GET "apis/policy/v1/$IN_NAMESPACE/poddisruptionbudgets/$NAME"
+    local states ordinal
+    require_budget
     while :; do
-        api GET "$SET"
-        if [ "$(field metadata generation)" = "$(field status observedGeneration)" ]; then
-            revision=$(field status updateRevision)
-            states=$(for ((ordinal = REPLICAS - 1; ordinal >= 0; ordinal--)); do visit "$NAME-$ordinal"; done)
-            [ -n "$states" ] || return 0
-            say "${states//$'\n'/ }"
-            [[ $states != *crashes.* ]] || fail "STOPPED: kubectl logs tells why that pod crashes. Correct the values, or run helm rollback."
-        fi
+        read_revision
+        states=$(for ((ordinal = REPLICAS - 1; ordinal >= 0; ordinal--)); do visit "$NAME-$ordinal"; done)
+        [ -n "$states" ] || return 0
+        say "${states//$'\n'/ }"
+        [[ $states != *crashes.* ]] || fail "STOPPED: kubectl logs tells why that pod crashes. Correct the values, or run helm rollback."
         sleep 2
     done
 }

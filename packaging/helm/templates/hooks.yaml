@@ -3,8 +3,14 @@
 {{- $name := include "tinykv.name" . }}
 {{- $events := dict "before" "pre-upgrade,pre-rollback" "after" "post-upgrade,post-rollback" }}
 {{- if .Values.auth.users }}{{ $_ := set $events "after" (print "post-install," $events.after) }}{{ end }}
+{{- /*
+Argo CD needs a third Job, files/unblock.sh, and renders every sync as an installation. Helm never runs that Job: it takes the
+post-upgrade hooks from the rendering of the upgrade.
+*/}}
+{{- if .Release.IsInstall }}{{ $_ := set $events "unblock" "post-upgrade" }}{{ end }}
+{{- $phases := dict "before" "PreSync" "unblock" "Sync" "after" "PostSync" }}
 {{- $policy := "before-hook-creation,hook-succeeded" }}
-{{- $account := dict "name" (print $name "-hook") "annotations" (dict
+{{- $account := dict "name" (print $name "-hook") "annotations" (dict "argocd.argoproj.io/hook" "PreSync,Sync,PostSync"
   "helm.sh/hook" (print $events.before "," $events.after) "helm.sh/hook-weight" "-1" "helm.sh/hook-delete-policy" $policy) }}
 {{- with .Values.commonLabels }}{{ $_ := set $account "labels" . }}{{ end }}
 apiVersion: v1
@@ -35,12 +41,14 @@ subjects:
 {{- range $step, $when := $events }}
 {{- with $ }}
 ---
+# Do not pass this Job to kubectl apply, which would start it at the wrong time. Render with --set hooks=false instead.
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}-{{ $step }}
   {{- include "tinykv.labels" . }}
   annotations:
+    argocd.argoproj.io/hook: {{ get $phases $step }}
     helm.sh/hook: {{ $when }}
     helm.sh/hook-delete-policy: {{ $policy }}
     helm.sh/hook-output-log-policy: hook-failed
@@ -66,11 +74,11 @@ spec:
       {{- end }}
       containers:
         - name: {{ $step }}
-          {{- include "tinykv.script" (list . "api" "cluster" $step) | nindent 10 }}
+          {{- include "tinykv.script" (list . "api" "cluster" "pods" $step) | nindent 10 }}
           args:
             {{- if eq $step "before" }}
             {{- include "tinykv.directives" . | trim | nindent 12 }}
-            {{- else }}
+            {{- else if eq $step "after" }}
             {{- range $user, $rules := .Values.auth.users }}{{ if $rules }}
             - {{ printf "%s %s" $user $rules | replace "\n" " " | replace "$" "$$" | quote }}
             {{- end }}{{ end }}
@@ -88,8 +96,8 @@ spec:
             - {name: tls, mountPath: /etc/tinykv-tls, readOnly: true}
       # Before an upgrade, the Secrets that it brings do not exist yet.
       volumes:
-        - {name: secrets, secret: {secretName: {{ include "tinykv.secret" . | quote }}, optional: {{ eq $step "before" }}}}
-        - {name: tls, secret: {secretName: {{ include "tinykv.tlsSecret" . | quote }}, optional: {{ or (eq $step "before") (not .Values.tls.enabled) }}}}
+        - {name: secrets, secret: {secretName: {{ include "tinykv.secret" . | quote }}, optional: {{ ne $step "after" }}}}
+        - {name: tls, secret: {secretName: {{ include "tinykv.tlsSecret" . | quote }}, optional: {{ or (ne $step "after") (not .Values.tls.enabled) }}}}
 {{- end }}
 {{- end }}
 {{- end }}

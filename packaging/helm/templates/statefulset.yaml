@@ -18,6 +18,8 @@ spec:
   # A rolling update ignores the disruption budget, and may stop a pod while another one is down. Run kubernetes-upgrade instead.
   updateStrategy:
     type: OnDelete
+  {{- else }}
+  # The chart's Jobs make upgrades safe. For kubectl apply, render with --set hooks=false: --no-hooks is not enough.
   {{- end }}
   selector:
     matchLabels:

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import yaml
 
+import argo
 from release import PACKAGING, run
 
 CHART = PACKAGING / "helm"
@@ -74,7 +75,7 @@ def test_the_global_registry_applies_to_every_image(registry: str, repository: s
     found = containers(render_all("-f", EVERYTHING, "--set", f"global.imageRegistry={registry},image.repository={repository}"))
     # before.sh compares IMAGE with the images of the running pods.
     variables = [variable["value"] for it in found for variable in it["env"] if variable["name"] == "IMAGE"]
-    assert [it["image"] for it in found] + variables == [f"{expected}:local"] * 6
+    assert [it["image"] for it in found] + variables == [f"{expected}:local"] * 8
 
 
 @pytest.mark.parametrize(
@@ -98,7 +99,7 @@ def test_maxmemory_must_fit_the_pod(tmp_path: Path, values: str, fits: bool) -> 
 @pytest.mark.parametrize(("value", "limit"), [("", None), ("2", 2), ("2.5", 2.5), ("2000m", "2000m")])
 def test_the_cpu_limit_applies_to_every_container(value: str, limit: object) -> None:
     found = containers(render_all("-f", EVERYTHING, "--set", f"cpuLimit={value}"))
-    assert [it["resources"]["limits"].get("cpu") for it in found] == [limit] * 4
+    assert [it["resources"]["limits"].get("cpu") for it in found] == [limit] * 5
 
 
 def test_common_labels_change_only_the_labels_of_objects_and_pods() -> None:
@@ -124,6 +125,27 @@ def test_the_recipe_for_kubectl_apply_is_repeatable_and_has_no_hooks() -> None:
     objects = render_all("--set", values)
     assert objects == render_all("--set", values) and "helm.sh/hook" not in json.dumps(objects)
     assert [it["spec"]["updateStrategy"] for it in objects if it["kind"] == "StatefulSet"] == [{"type": "OnDelete"}]
+
+
+def test_a_rendering_that_is_unfit_for_kubectl_apply_says_so() -> None:
+    documents = run("helm", "template", CHART).split("\n---\n")
+    assert {yaml.safe_load(it)["kind"] for it in documents if "--set hooks=false" in it} == {"StatefulSet", "Job"}
+    assert "--set hooks=false" in run("helm", "template", CHART, "--no-hooks")
+    assert "--set hooks=false" not in run("helm", "template", CHART, "--set", "hooks=false")
+
+
+def test_argo_cd_runs_a_job_before_it_waits_for_the_pods() -> None:
+    waves = [[it["metadata"]["name"] for it in wave if it["kind"] in ("StatefulSet", "Job")] for wave in argo.waves(render_all())]
+    # The empty waves create the account of the Jobs.
+    assert waves == [[], ["shop-tinykv-before"], [], ["shop-tinykv", "shop-tinykv-unblock"], [], ["shop-tinykv-after"]]
+
+
+def test_helm_never_runs_the_job_for_argo_cd() -> None:
+    def events(*options: str) -> dict[str, str]:
+        return {it["metadata"]["name"]: argo.annotations(it)["helm.sh/hook"] for it in render_all(*options) if it["kind"] == "Job"}
+
+    assert events()["shop-tinykv-unblock"] == "post-upgrade"
+    assert events("--is-upgrade").keys() == {"shop-tinykv-before", "shop-tinykv-after"}
 
 
 @pytest.mark.parametrize(

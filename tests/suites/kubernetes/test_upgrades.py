@@ -6,6 +6,7 @@ import secrets
 
 import pytest
 
+import argo
 from load import checked_load
 from release import CACHED, PACKAGING, Release, until
 
@@ -79,6 +80,21 @@ def test_an_upgrade_mends_pods_that_all_crash(release: Release) -> None:
     until("they crash", lambda: release.kubectl("get pods").count(" ago)") == 3)
     release.upgrade("--wait", config={"cluster-enabled": True}, mode="sharded", auth={"users": {"shop": "+ping"}})
     release.await_nodes(3)
+
+
+def test_corrected_values_reach_a_crashing_pod_in_the_order_of_argo_cd(release: Release) -> None:
+    release.make_secret("tinykv", {"password": "the password", "cluster-secret": "the secret of the nodes"})
+    release.values["auth"] = {"existingSecret": "tinykv"}
+    assert argo.sync(release) == []
+    release.await_nodes(3)
+    uids = release.uids()
+    with checked_load(release):
+        assert argo.sync(release, config={"logfile": "/missing/log"}) == ["Job/tinykv-after"]
+        assert release.uids()[:2] == uids[:2]
+        assert argo.sync(release, config={"maxclients": 77}) == []
+    assert release.config("maxclients") == ["77"] * 3
+    # It has left the ready pods to the last Job.
+    assert set(re.findall(r"tinykv-\d", release.kubectl("logs job/tinykv-unblock"))) == {"tinykv-2"}
 
 
 def test_a_drain_a_lost_volume_and_larger_volumes(release: Release) -> None:

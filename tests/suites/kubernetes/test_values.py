@@ -1,5 +1,6 @@
 """The values that need more than a directive: TLS, users, backups, a cache and a single node."""
 
+import json
 import socket
 import subprocess
 import sys
@@ -79,6 +80,25 @@ def test_users_and_a_new_password_with_tls_and_shards(release: Release, tmp_path
     assert release.ask("PING", username="new", password=release.secret("user-new")) == "PONG"
     assert release.ask("GET", "shop:open", **shop) == "yes" and "no permissions" in str(release.ask("DEL", "shop:open", **shop))
     assert release.info("raft_sharding") == ["balanced"] * 4
+
+
+def test_kubectl_apply_and_the_scripts_change_a_cluster_that_serves_only_tls(release: Release, tmp_path: Path) -> None:
+    def apply(**values: object) -> None:
+        options = ("-f", "-", "--set", "hooks=false,auth.existingSecret=tinykv")
+        rendered = release.helm("template", PACKAGING / "helm", *options, stdin=json.dumps(release.values | values))
+        release.kubectl("apply -f -", stdin=rendered)
+        run(PACKAGING / "kubernetes-upgrade", "-n", release.namespace)
+
+    release.tls = make_certificates(release, tmp_path)
+    release.make_secret("tinykv", {"password": "the password", "cluster-secret": "the secret of the nodes"})
+    release.values["tls"] = {"enabled": True, "existingSecret": "certificates", "authClients": True}
+    apply(replicas=4)
+    release.await_nodes(4)
+    with checked_load(release):
+        assert "RAFT.NODE REMOVE" in run(PACKAGING / "kubernetes-scale", "3", "-n", release.namespace)
+        release.await_nodes(3)
+        apply(config={"maxclients": 77})
+    assert release.config("maxclients") == ["77"] * 3 and release.config("port") == ["0"] * 3
 
 
 def test_a_single_node_is_restored_from_a_bucket_and_moves_into_three(release: Release, bucket: str) -> None:
