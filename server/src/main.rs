@@ -130,7 +130,10 @@ fn serve(config: Config) -> ExitCode {
         Err(error) => return refuse(&format!("pidfile {}: {error}", settings.pidfile)),
     };
     match server::server::run(config) {
-        Ok(ExitReason::Stopped) => ExitCode::SUCCESS,
+        Ok(ExitReason::Stopped) => {
+            remove_unix_socket(&settings.unixsocket);
+            ExitCode::SUCCESS
+        }
         // The new process would not be a test server, and would open the configured directory.
         Ok(ExitReason::Restart) if settings.is_disposable => {
             refuse("a test server cannot restart, because it keeps nothing: start a new one")
@@ -140,6 +143,15 @@ fn serve(config: Config) -> ExitCode {
             tracing::error!("cannot serve: {error:#}");
             refuse(&format!("{error:#}"))
         }
+    }
+}
+
+/// As in Redis, a clean stop removes the socket's file. An empty path means that there is none.
+fn remove_unix_socket(path: &str) {
+    if !path.is_empty()
+        && let Err(error) = std::fs::remove_file(path)
+    {
+        tracing::warn!("cannot remove the Unix socket {path}: {error}");
     }
 }
 

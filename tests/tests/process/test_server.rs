@@ -109,6 +109,23 @@ fn every_way_of_stopping_deletes_the_data() {
 }
 
 #[test]
+fn a_stop_during_a_background_save_leaves_no_file() {
+    let project = Project::new();
+    let socket = project.path("work/socket");
+    // The stop races with the thread that saves.
+    for _ in 0..10 {
+        let mut server = project.start(NAME, &["--unixsocket", text(&socket)]);
+        assert_eq!(server.1.text(&["SET", "key", "value"]), "OK");
+        assert_eq!(server.1.text(&["BGSAVE"]), "Background saving started");
+        server.stop(Signal::TERM);
+        until("the directory is deleted", || {
+            project.entries("tmp").is_empty().then_some(())
+        });
+        assert!(!socket.exists());
+    }
+}
+
+#[test]
 fn existing_data_and_the_configuration_file_stay_untouched() {
     let project = Project::new();
     let (dir, file) = (project.path("data"), project.path("tinykv.conf"));

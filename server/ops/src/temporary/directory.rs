@@ -1,16 +1,19 @@
 //! A temporary directory that is deleted however its process ends.
 //!
-//! A process that gets SIGKILL cannot clean up. So a shell reads a pipe that this process and its nodes hold open, and deletes the
-//! directory when the last of them has exited. Being a shell, it also survives `killall -9 tinykv-server`.
+//! A process that gets SIGKILL cannot clean up, and one that stops normally may have threads that write until it exits. So a shell reads a
+//! pipe that this process and its nodes hold open, and deletes the directory when the last of them has exited. Being a shell, it also
+//! survives `killall -9 tinykv-server`.
 
+use std::env;
 use std::fs::{self, DirBuilder};
 use std::io::{self, PipeWriter};
+use std::mem::ManuallyDrop;
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use base::process::folders::remove_if_there;
 
 use crate::cluster::identity::random_hex;
@@ -19,29 +22,36 @@ const CLEANER: &str = r#"trap '' HUP INT TERM; read -r line; rm -rf -- "$0""#;
 
 const NAME_DIGITS: usize = 8;
 
+/// How often a deletion starts again because another thread has added a file.
+const DELETION_RETRIES: usize = 10;
+
 /// A new directory in TMPDIR, accessible only to its owner. Dropping it deletes it.
 pub struct TemporaryDirectory {
     path: PathBuf,
-    pipe: PipeWriter,
-    cleaner: Child,
+    /// Stays open until the process exits.
+    pipe: ManuallyDrop<PipeWriter>,
 }
 
 impl TemporaryDirectory {
     /// Creates a directory whose name starts with `prefix`.
     pub(crate) fn create(prefix: &str) -> anyhow::Result<Self> {
         let name = format!("{prefix}-{}", &random_hex()?[..NAME_DIGITS]);
-        let path = std::path::absolute(std::env::temp_dir().join(name))?;
+        let parent = Some(env::temp_dir()).filter(|it| !it.as_os_str().is_empty());
+        let path = std::path::absolute(parent.unwrap_or_else(|| "/tmp".into()).join(name))?;
         let (end, pipe) = io::pipe()?;
         let created = DirBuilder::new().mode(0o700).create(&path);
-        created.with_context(|| {
-            format!(
-                "cannot create {}; set TMPDIR to another directory",
+        created.map_err(|error| {
+            anyhow!(
+                "cannot create {}: {error}; set TMPDIR to another directory",
                 path.display()
             )
         })?;
-        let cleaner = Command::new("/bin/sh")
+        Command::new("/bin/sh")
             .args(["-c", CLEANER])
             .arg(&path)
+            // pytest-redis kills all processes that have inherited a variable from it.
+            .env_clear()
+            .envs(env::var_os("PATH").map(|value| ("PATH", value)))
             .stdin(end)
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -52,8 +62,7 @@ impl TemporaryDirectory {
             .context("cannot start /bin/sh, which deletes the temporary directory at the end")?;
         Ok(Self {
             path,
-            pipe,
-            cleaner,
+            pipe: ManuallyDrop::new(pipe),
         })
     }
 
@@ -68,15 +77,17 @@ impl TemporaryDirectory {
 }
 
 impl Drop for TemporaryDirectory {
+    /// Does not leave the work to the shell, because whoever waits for this process expects the directory to be gone.
     fn drop(&mut self) {
-        if let Err(error) = remove_if_there(&self.path) {
-            eprintln!(
-                "tinykv-server: delete {} by hand: {error}",
-                self.path.display()
-            );
+        for _ in 0..=DELETION_RETRIES {
+            match remove_if_there(&self.path) {
+                Ok(()) => return,
+                Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {}
+                Err(error) => {
+                    let path = self.path.display();
+                    return eprintln!("tinykv-server: delete {path} by hand: {error}");
+                }
+            }
         }
-        // An error means that the shell has already exited.
-        let _ = self.cleaner.kill();
-        let _ = self.cleaner.wait();
     }
 }
