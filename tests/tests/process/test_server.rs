@@ -152,6 +152,7 @@ fn existing_data_and_the_configuration_file_stay_untouched() {
     assert_eq!(fs::read_to_string(&file).expect("read"), configuration);
     real.kill();
     real.start_again();
+    real.wait_until_it_answers();
     assert_eq!(real.client().text(&["GET", "key"]), "real");
 }
 

@@ -1,8 +1,7 @@
 //! A temporary directory that is deleted however its process ends.
 //!
-//! A process that gets SIGKILL cannot clean up, and one that stops normally may have threads that write until it exits. So a shell reads a
-//! pipe that this process and its nodes hold open, and deletes the directory when the last of them has exited. Being a shell, it also
-//! survives `killall -9 tinykv-server`.
+//! A process that gets SIGKILL cannot clean up. So a shell reads a pipe that this process and its nodes hold open, and deletes the
+//! directory when the last of them has exited. Being a shell, it also survives `killall -9 tinykv-server`.
 
 use std::env;
 use std::fs::{self, DirBuilder};
@@ -11,7 +10,7 @@ use std::mem::ManuallyDrop;
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, anyhow};
 use base::process::folders::remove_if_there;
@@ -30,6 +29,8 @@ pub struct TemporaryDirectory {
     path: PathBuf,
     /// Stays open until the process exits.
     pipe: ManuallyDrop<PipeWriter>,
+    /// The shell, unless it is to outlive this process.
+    cleaner: Option<Child>,
 }
 
 impl TemporaryDirectory {
@@ -46,7 +47,7 @@ impl TemporaryDirectory {
                 path.display()
             )
         })?;
-        Command::new("/bin/sh")
+        let cleaner = Command::new("/bin/sh")
             .args(["-c", CLEANER])
             .arg(&path)
             // pytest-redis kills all processes that have inherited a variable from it.
@@ -63,7 +64,13 @@ impl TemporaryDirectory {
         Ok(Self {
             path,
             pipe: ManuallyDrop::new(pipe),
+            cleaner: Some(cleaner),
         })
+    }
+
+    /// Lets the shell run after a normal exit too, for a process whose threads may create files until it exits.
+    pub(crate) fn delete_again_after_exit(&mut self) {
+        self.cleaner = None;
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -81,13 +88,19 @@ impl Drop for TemporaryDirectory {
     fn drop(&mut self) {
         for _ in 0..=DELETION_RETRIES {
             match remove_if_there(&self.path) {
-                Ok(()) => return,
+                Ok(()) => break,
                 Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {}
                 Err(error) => {
                     let path = self.path.display();
-                    return eprintln!("tinykv-server: delete {path} by hand: {error}");
+                    eprintln!("tinykv-server: delete {path} by hand: {error}");
+                    break;
                 }
             }
+        }
+        if let Some(cleaner) = &mut self.cleaner {
+            // An error means that the shell has already exited.
+            let _ = cleaner.kill();
+            let _ = cleaner.wait();
         }
     }
 }

@@ -27,6 +27,7 @@ pub fn version() -> String {
 
 /// Replaces the configured `dir` by a new temporary directory, which exists until the second result is dropped.
 pub fn isolate(config: Config) -> anyhow::Result<(Config, TemporaryDirectory)> {
-    let directory = TemporaryDirectory::create(NAME)?;
+    let mut directory = TemporaryDirectory::create(NAME)?;
+    directory.delete_again_after_exit();
     Ok((config.with_dir(directory.path()), directory))
 }
