@@ -55,6 +55,7 @@ const NO_DIRECTIVES: &[&str] = &[
     "no-writes",
     "omem-shared",
     "omem-unshared",
+    "on-marked-down",
     "playground",
     "redis-cli",
     "rename-command",
