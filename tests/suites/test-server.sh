@@ -27,7 +27,7 @@ example python 1 >test_counter.py
 quietly timeout 60 bash -ec "$(example sh 2)"
 # The options for passwords and snapshots, and parallel workers that share one directory.
 quietly timeout 60 bash -ec "$(example sh 2) --redis-password=secret --redis-save='900 1' --redis-datadir=$TMPDIR -n 2 --dist each"
-# This sends SIGKILL to the server, and to every process that has inherited its environment.
+# This sends SIGKILL to the server, to its descendants, and to every process that has inherited its environment.
 printf 'def test_kill(redis_proc):\n    redis_proc.kill()\n    redis_proc.start()\n' >test_kill.py
 quietly timeout 60 bash -ec "$(example sh 2) test_kill.py"
 leaves_nothing pytest-redis

@@ -35,7 +35,7 @@ use futures_util::future::{join_all, select_all};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 
-use crate::temporary::TemporaryDirectory;
+use crate::temporary::{Cleaner, TemporaryDirectory};
 use chaos::Chaos;
 use group::ProcessGroup;
 use link::PlaygroundLink;
@@ -99,7 +99,7 @@ impl Playground {
     async fn start(plan: PlaygroundPlan) -> anyhow::Result<Self> {
         let link = PlaygroundLink::open(&plan).await?;
         let group = ProcessGroup::create()?;
-        let folder = TemporaryDirectory::create("tinykv-playground")?;
+        let folder = TemporaryDirectory::create("tinykv-playground", Cleaner::Child)?;
         let screen = Screen::new();
         screen.starting(plan.ports.len(), folder.path());
         Ok(Self {

@@ -24,18 +24,28 @@ const NAME_DIGITS: usize = 8;
 /// How often a deletion starts again because another thread has added a file.
 const DELETION_RETRIES: usize = 10;
 
+/// How the shell that deletes the directory relates to this process.
+#[derive(Clone, Copy)]
+pub(crate) enum Cleaner {
+    /// It is a child process, and ends before a normal exit.
+    Child,
+    /// It is no descendant, so it survives a tool that kills the whole process tree. It also runs after a normal exit, and so deletes
+    /// files that other threads create at the last moment.
+    Detached,
+}
+
 /// A new directory in TMPDIR, accessible only to its owner. Dropping it deletes it.
 pub struct TemporaryDirectory {
     path: PathBuf,
     /// Stays open until the process exits.
     pipe: ManuallyDrop<PipeWriter>,
-    /// The shell, unless it is to outlive this process.
-    cleaner: Option<Child>,
+    /// The cleaner, or the shell that has started a detached one.
+    shell: Child,
 }
 
 impl TemporaryDirectory {
     /// Creates a directory whose name starts with `prefix`.
-    pub(crate) fn create(prefix: &str) -> anyhow::Result<Self> {
+    pub(crate) fn create(prefix: &str, cleaner: Cleaner) -> anyhow::Result<Self> {
         let name = format!("{prefix}-{}", &random_hex()?[..NAME_DIGITS]);
         let parent = Some(env::temp_dir()).filter(|it| !it.as_os_str().is_empty());
         let path = std::path::absolute(parent.unwrap_or_else(|| "/tmp".into()).join(name))?;
@@ -47,8 +57,13 @@ impl TemporaryDirectory {
                 path.display()
             )
         })?;
-        let cleaner = Command::new("/bin/sh")
-            .args(["-c", CLEANER])
+        let script = match cleaner {
+            Cleaner::Child => CLEANER.to_owned(),
+            // The standard input of a background command is /dev/null, unless it is redirected.
+            Cleaner::Detached => format!("exec 3<&0; ({CLEANER}) <&3 &"),
+        };
+        let mut shell = Command::new("/bin/sh")
+            .args(["-c", &script])
             .arg(&path)
             // pytest-redis kills all processes that have inherited a variable from it.
             .env_clear()
@@ -61,16 +76,14 @@ impl TemporaryDirectory {
             .spawn()
             .inspect_err(|_| drop(fs::remove_dir(&path)))
             .context("cannot start /bin/sh, which deletes the temporary directory at the end")?;
+        if matches!(cleaner, Cleaner::Detached) {
+            shell.wait()?;
+        }
         Ok(Self {
             path,
             pipe: ManuallyDrop::new(pipe),
-            cleaner: Some(cleaner),
+            shell,
         })
-    }
-
-    /// Lets the shell run after a normal exit too, for a process whose threads may create files until it exits.
-    pub(crate) fn delete_again_after_exit(&mut self) {
-        self.cleaner = None;
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -97,10 +110,8 @@ impl Drop for TemporaryDirectory {
                 }
             }
         }
-        if let Some(cleaner) = &mut self.cleaner {
-            // An error means that the shell has already exited.
-            let _ = cleaner.kill();
-            let _ = cleaner.wait();
-        }
+        // An error means that the shell has already exited.
+        let _ = self.shell.kill();
+        let _ = self.shell.wait();
     }
 }

@@ -3,4 +3,5 @@
 mod directory;
 pub mod test_server;
 
+pub(crate) use directory::Cleaner;
 pub use directory::TemporaryDirectory;

@@ -10,7 +10,7 @@ use base::config::Config;
 use base::process::version::{TINYKV_VERSION, redis_version};
 use storage::level;
 
-use super::TemporaryDirectory;
+use super::{Cleaner, TemporaryDirectory};
 
 const NAME: &str = "tinykv-test-server";
 
@@ -27,7 +27,6 @@ pub fn version() -> String {
 
 /// Replaces the configured `dir` by a new temporary directory, which exists until the second result is dropped.
 pub fn isolate(config: Config) -> anyhow::Result<(Config, TemporaryDirectory)> {
-    let mut directory = TemporaryDirectory::create(NAME)?;
-    directory.delete_again_after_exit();
+    let directory = TemporaryDirectory::create(NAME, Cleaner::Detached)?;
     Ok((config.with_dir(directory.path()), directory))
 }
