@@ -37,7 +37,9 @@ def test_without_a_password_only_the_container_itself_is_served(engine: Engine) 
     ],
 )
 def test_the_commands_of_testcontainers_serve_other_hosts(engine: Engine, command: str, password: str | None) -> None:
-    container = run(engine, command)
+    # Testcontainers does not make the root file system read-only.
+    mounts = {"/data": engine.volume("data"), "/tmp": engine.volume("tmp")}
+    container = engine.start(Container("single", shlex.split(command), {}, mounts))
     engine.until("it is ready", lambda: "* Ready to accept connections" in engine.log(container).read_text())
     assert ask(container, "INCR", "visits", password=password) == 1
 
