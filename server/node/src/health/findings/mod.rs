@@ -75,8 +75,8 @@ pub fn of_cluster(shared: &Shared, reports: &Reports) -> Vec<Finding> {
     let missing = missing.map(|(store, why)| match why {
         NoAnswer::Silent => finding(
             format!("Node {store} does not answer."),
-            "Start it, or check the network and the cluster's secret; the log says why a link fails. If it is gone for good, remove it \
-             with RAFT.NODE REMOVE once there is a leader, and let a new node join.",
+            "Start the node, or check the network and the cluster secret. The log shows why a connection fails. If the node is \
+             permanently lost, remove it with RAFT.NODE REMOVE once there is a leader, and add a new node.",
         ),
         NoAnswer::Older => finding(format!("Node {store} runs an older version, and reports no statistics."), "Update it."),
     });

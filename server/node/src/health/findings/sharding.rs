@@ -74,17 +74,14 @@ pub fn of_placement(shared: &Shared, reports: &Reports) -> Vec<Finding> {
         let regions: Vec<_> = placed.map(|(region, _)| region).collect();
         if !regions.is_empty() {
             let advice = format!(
-                "Start it. After {} s of silence its Regions are copied to other nodes, if there are any.",
+                "Start the node. If it stays down for {} s, its replicas move to other nodes, if there are any.",
                 settings.shard_replace_after_seconds
             );
             let (count, ids) = (counted(regions.len(), "Region"), named("Region", &regions));
-            let lack = if regions.len() == 1 {
-                "lacks its"
-            } else {
-                "lack their"
-            };
             found.push(finding(
-                format!("{count} {lack} copy on node {store}: {ids}."),
+                format!(
+                    "A replica is missing from {count} because node {store} is unreachable: {ids}."
+                ),
                 &advice,
             ));
         }

@@ -46,7 +46,7 @@ fn the_page_shows_where_replicas_are_and_which_are_missing() {
     let summary =
         "Sharding is balanced, but copies of 3 Regions are missing: no answer from node 4.";
     assert_eq!(shown["sharding"]["text"], summary);
-    let lack = "3 Regions lack their copy on node 4: ";
+    let lack = "A replica is missing from 3 Regions because node 4 is unreachable: ";
     let problems = Value::from(column(&shown["findings"], "problem")).to_string();
     assert!(problems.contains(lack), "{problems}");
     let mut client = cluster.client(1);

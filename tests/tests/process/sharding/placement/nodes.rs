@@ -179,7 +179,7 @@ fn the_loss_of_a_zone_stops_nothing() {
     verdict.check(&mut cluster.client(6));
     let reported = status(&mut cluster.client(6));
     assert!(
-        reported.contains("3 Regions lack their copy on node 1"),
+        reported.contains("A replica is missing from 3 Regions because node 1 is unreachable"),
         "{reported}"
     );
 }
