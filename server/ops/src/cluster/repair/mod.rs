@@ -3,7 +3,7 @@
 //! A process that finds damage records that in the file `repair`, and ends. The next start then does the following, before it opens any
 //! storage engine. The file records the progress, so each step is safe to repeat after a crash.
 //!
-//! 1. It has the cluster remove this node, if the other members have a quorum without it ([`removal`]).
+//! 1. It has the cluster remove this node, if the other members have a quorum without it (`removal`).
 //! 2. It moves its data into the directory [`folders::DAMAGED`], which it never deletes.
 //! 3. It joins the cluster as a new member.
 //!
