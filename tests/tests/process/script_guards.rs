@@ -1,6 +1,7 @@
 //! Scripts cannot get around `rename-command`, and cannot forge lines of INFO or of the log.
 
-use tests::process::{Cluster, Server, wait_for_equal_digests};
+use storage::level;
+use tests::process::{Cluster, Server, until, wait_for_equal_digests};
 
 #[test]
 fn scripts_use_the_command_names_of_their_clients_node() {
@@ -20,6 +21,10 @@ fn scripts_use_the_command_names_of_their_clients_node() {
         _ => Vec::new(),
     });
     let (mut renamed, mut plain) = (cluster.nodes[0].client(), cluster.nodes[1].client());
+    // A new cluster starts at the first feature level, until it knows the versions of all its members.
+    until("the cluster has the newest level", || {
+        (renamed.info("raft", "raft_level") == level::NEWEST.to_string()).then_some(())
+    });
     let library = "#!lua name=any\nredis.register_function('any', function(_, args) return redis.call(unpack(args)) end)";
     assert_eq!(renamed.text(&["FUNCTION", "LOAD", library]), "any");
     let script = "return redis.call(unpack(ARGV))";
