@@ -166,9 +166,10 @@ fn a_repair_that_was_interrupted_after_the_removal_is_finished_even_without_the_
 #[test]
 fn a_member_that_lists_no_nodes_is_no_proof_of_the_removal() {
     let mut cluster = cluster_with_key();
-    let identity = cluster.nodes[0]
-        .client()
-        .info("raft", "raft_cluster_identity");
+    let mut client = cluster.nodes[0].client();
+    let identity = until("INFO shows the identity", || {
+        Some(client.info("raft", "raft_cluster_identity")).filter(|it| it != "none")
+    });
     cluster.nodes.iter_mut().for_each(Server::kill);
     let mock =
         TcpListener::bind(("127.0.0.1", cluster.nodes[0].port())).expect("the port of the member");
