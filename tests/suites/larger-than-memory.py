@@ -12,7 +12,6 @@ The client shares the machine with the server, so the limits for latency are wel
 
 import bisect
 import multiprocessing
-import os
 import random
 import socket
 import sys
@@ -21,8 +20,7 @@ from functools import partial
 
 RSS_TIMES_MAXMEMORY = 1.25
 # The program itself: its code, and what an empty server takes.
-# The short form tests a development build, whose resident code is 11 MB larger than that of a release build.
-ALLOWED_MB = 8 + (11 if os.environ.get("SUITES") == "short" else 0)
+ALLOWED_MB = 8
 AIMED_STALL_MS, MAX_STALL_MS = 200, 600
 AIMED_P99_MS, MAX_P99_MS = 10, 50
 # Collections up to MAX_WHOLE_MB are also read whole. The collection and the reply are then both in memory, so the bound is checked
