@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
-use super::output::{self, Output};
+use super::output::{self, Output, RecentLog};
 use super::program::program;
 use super::{Client, until};
 
@@ -76,6 +76,8 @@ pub struct Server {
     child: Child,
     /// `None` once the process has ended and its output is checked.
     output: Option<Output>,
+    /// Shown if the test fails. It continues across restarts.
+    log: RecentLog,
     /// The process has answered, so it has created its directory.
     has_answered: bool,
     /// A directory that must outlive the process.
@@ -108,7 +110,13 @@ impl Server {
     /// Starts a server on `port`, its data in `dir`, and waits until it answers.
     pub fn start_on(port: u16, dir: &Path, options: &[&str]) -> Self {
         let options = options.iter().map(ToString::to_string).collect();
-        let mut server = Self::spawn(port, dir.to_owned(), options, Vec::new());
+        let mut server = Self::spawn(
+            port,
+            dir.to_owned(),
+            options,
+            Vec::new(),
+            RecentLog::default(),
+        );
         server.wait_until_it_answers();
         server
     }
@@ -123,7 +131,13 @@ impl Server {
         let options = options.iter().map(ToString::to_string).collect();
         let environment = environment.iter();
         let environment = environment.map(|(name, value)| (name.to_string(), value.to_string()));
-        Self::spawn(port, dir.to_owned(), options, environment.collect())
+        Self::spawn(
+            port,
+            dir.to_owned(),
+            options,
+            environment.collect(),
+            RecentLog::default(),
+        )
     }
 
     fn spawn(
@@ -131,6 +145,7 @@ impl Server {
         dir: PathBuf,
         options: Vec<String>,
         environment: Vec<(String, String)>,
+        log: RecentLog,
     ) -> Self {
         end_all_before_an_abort();
         let variables = environment.iter().map(|(name, value)| (name, value));
@@ -142,7 +157,8 @@ impl Server {
             .expect("the server starts");
         RUNNING.lock().insert(child.id());
         Self {
-            output: Some(Output::of(&mut child)),
+            output: Some(Output::of(&mut child, &log)),
+            log,
             has_answered: false,
             temporary: None,
             child,
@@ -302,6 +318,7 @@ impl Server {
             self.dir.clone(),
             self.options.clone(),
             self.environment.clone(),
+            self.log.clone(),
         );
         next.temporary = self.temporary.take();
         *self = next;
@@ -324,6 +341,9 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.kill();
+        if std::thread::panicking() {
+            eprintln!("The log of the server on port {}:\n{}", self.port, self.log);
+        }
     }
 }
 
@@ -357,13 +377,30 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Three nodes, with these options besides those that make them a cluster; returns when each knows a leader.
+    /// Three nodes, with these options besides those that make them a cluster. Returns when each knows a leader, and has a feature level.
     pub fn start(options: &[&str]) -> Self {
         Self::start_with(options, |_, _| Vec::new())
     }
 
     /// The same, with options for single nodes. `own_options` gets a node's index in `nodes`, and the bus port that the others dial.
     pub fn start_with(options: &[&str], own_options: impl Fn(usize, u16) -> Vec<String>) -> Self {
+        let mut cluster = Self::spawn(options, own_options);
+        for node in &mut cluster.nodes {
+            node.wait_until_it_answers();
+        }
+        cluster.leader(None);
+        for node in &cluster.nodes {
+            // A new cluster begins at level 0, and a follower's INFO shows the election up to a tick later.
+            until("every node knows a leader and a feature level", || {
+                let is_set = |field| node.client().info("raft", field) != "0";
+                (is_set("raft_leader_id") && is_set("raft_level")).then_some(())
+            });
+        }
+        cluster
+    }
+
+    /// Like [`Self::start_with`], but does not wait for the nodes.
+    pub fn spawn(options: &[&str], own_options: impl Fn(usize, u16) -> Vec<String>) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
         let peers: Vec<String> = (1..)
@@ -386,21 +423,10 @@ impl Cluster {
                 all.push(peers.join(","));
                 all.extend(own_options(id - 1, port + BUS_OFFSET));
                 let node = dir.path().join(format!("node-{id}"));
-                Server::spawn(port, node, all, Vec::new())
+                Server::spawn(port, node, all, Vec::new(), RecentLog::default())
             })
             .collect();
-        let mut cluster = Self { nodes, _dir: dir };
-        for node in &mut cluster.nodes {
-            node.wait_until_it_answers();
-        }
-        cluster.leader(None);
-        for node in &cluster.nodes {
-            // A follower's INFO shows the election up to a tick later.
-            until("every node knows a leader", || {
-                (node.client().info("raft", "raft_leader_id") != "0").then_some(())
-            });
-        }
-        cluster
+        Self { nodes, _dir: dir }
     }
 
     /// Starts one more node, its data in `dir`, which joins this cluster.

@@ -1,9 +1,14 @@
 //! Reads what a server prints, and finds out whether it has crashed.
 
+use std::collections::VecDeque;
+use std::fmt;
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, ExitStatus};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
+
+use parking_lot::Mutex;
 
 /// The first line of a crash report has one of these: a fatal error, a panic, or a panic before the server has installed its hook.
 const CRASH_MARKS: [&str; 3] = [
@@ -21,16 +26,40 @@ const CRASH_SIGNALS: [i32; 5] = [
     libc::SIGSEGV,
 ];
 
+/// The most lines in a [`RecentLog`]. Older ones are dropped.
+const RECENT_LINES: usize = 40;
+
+/// The last lines of a server's standard output. Clones share the lines.
+#[derive(Clone, Default)]
+pub(super) struct RecentLog(Arc<Mutex<VecDeque<String>>>);
+
+impl RecentLog {
+    fn push(&self, line: &str) {
+        let mut lines = self.0.lock();
+        if lines.len() == RECENT_LINES {
+            lines.pop_front();
+        }
+        lines.push_back(line.to_owned());
+    }
+}
+
+impl fmt::Display for RecentLog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (self.0.lock().iter()).try_for_each(|line| writeln!(f, "  {line}"))
+    }
+}
+
 /// The threads that read a server's standard output and standard error. A panic is reported on either, depending on `logfile`.
 pub(super) struct Output([JoinHandle<String>; 2]);
 
 impl Output {
-    /// Takes both pipes of `child`. Its standard error is copied to that of the test.
-    pub(super) fn of(child: &mut Child) -> Self {
+    /// Takes both pipes of `child`. Its standard output goes to `log`, and its standard error is copied to that of the test.
+    pub(super) fn of(child: &mut Child, log: &RecentLog) -> Self {
+        let log = log.clone();
         let stdout = child.stdout.take().expect("a pipe");
         let stderr = child.stderr.take().expect("a pipe");
         Self([
-            thread::spawn(|| read_report(stdout, |_| ())),
+            thread::spawn(move || read_report(stdout, |line| log.push(line))),
             thread::spawn(|| read_report(stderr, |line| eprintln!("{line}"))),
         ])
     }

@@ -1,6 +1,5 @@
 //! Scripts cannot get around `rename-command`, and cannot forge lines of INFO or of the log.
 
-use storage::level;
 use tests::process::{Cluster, Server, until, wait_for_equal_digests};
 
 #[test]
@@ -21,10 +20,6 @@ fn scripts_use_the_command_names_of_their_clients_node() {
         _ => Vec::new(),
     });
     let (mut renamed, mut plain) = (cluster.nodes[0].client(), cluster.nodes[1].client());
-    // A new cluster starts at the first feature level, until it knows the versions of all its members.
-    until("the cluster has the newest level", || {
-        (renamed.info("raft", "raft_level") == level::NEWEST.to_string()).then_some(())
-    });
     let library = "#!lua name=any\nredis.register_function('any', function(_, args) return redis.call(unpack(args)) end)";
     assert_eq!(renamed.text(&["FUNCTION", "LOAD", library]), "any");
     let script = "return redis.call(unpack(ARGV))";
@@ -55,6 +50,19 @@ fn scripts_use_the_command_names_of_their_clients_node() {
             .into_iter()
             .map(|port| ([127, 0, 0, 1], port).into()),
     ));
+}
+
+#[test]
+fn a_script_that_waits_for_the_first_feature_level_cannot_call_a_disabled_command() {
+    let mut cluster = Cluster::spawn(&["--rename-command", "flushall", ""], |_, _| Vec::new());
+    cluster.nodes[0].wait_until_it_answers();
+    let mut client = cluster.nodes[0].client();
+    // The script is rejected while a member has not reported its version.
+    let reply = until("the cluster accepts scripts", || {
+        Some(client.text(&["EVAL", "return redis.call('flushall')", "0"]))
+            .filter(|reply| !reply.contains("needs a version"))
+    });
+    assert!(reply.contains("Unknown Redis command"), "{reply}");
 }
 
 #[test]

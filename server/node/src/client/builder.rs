@@ -69,8 +69,8 @@ pub(super) struct BatchBuilder {
     /// There are fewer databases than usual, and a command may name one.
     sends_databases: bool,
     needs_level: Level,
-    /// For scripts.
-    renames: Option<Bytes>,
+    /// `rename-command` for scripts, and the level that their Region must have reached.
+    renames: Option<(Bytes, Level)>,
     /// A command may change a search index, which its Region allows only some users.
     may_redefine_index: bool,
 }
@@ -95,15 +95,7 @@ impl BatchBuilder {
             databases: shared.store.databases,
             is_alone: !shared.regions.is_sharded() && shared.regions.root().is_alone(),
             expected: commands,
-            renames: (shared.registry.has_renamed())
-                .then(|| {
-                    shared
-                        .registry
-                        .renames()
-                        .at(shared.regions.root().level())
-                        .cloned()
-                })
-                .flatten(),
+            renames: (shared.registry.renames()).for_request(|| shared.regions.root().level()),
             ..Self::default()
         }
     }
@@ -166,9 +158,9 @@ impl BatchBuilder {
         if (self.properties.runs_script || uses_index) && user != DEFAULT_USER {
             request.user = user.clone();
         }
-        if let Some(renames) = self.renames.filter(|_| self.properties.runs_script) {
+        if let Some((renames, level)) = self.renames.filter(|_| self.properties.runs_script) {
             request.renames = renames;
-            request.needs_level = request.needs_level.max(level::RENAMES_IN_SCRIPTS.0);
+            request.needs_level = request.needs_level.max(level.0);
         }
         if self.properties.runs_script && self.lacks_replicas {
             request.set_lack(Lack::Replicas);

@@ -46,7 +46,7 @@ use crate::script::called::{Called, write_log};
 use crate::script::caller::Caller;
 use crate::script::long_run::LongRun;
 use crate::script::meter::FuelMeter;
-use crate::script::renames::{Renames, with_name};
+use crate::script::renames::Renames;
 use crate::script::runnable::{Runnable, named};
 
 /// The fuel of a script in an entry, below the level [`SCRIPT_WORK`].
@@ -310,9 +310,7 @@ impl RunContext {
 
     /// `redis.acl_check_cmd`
     fn may_call(&self, args: &[&[u8]]) -> Option<bool> {
-        let own_name = self.renames.own_name(args, self.level);
-        let renamed = own_name.as_ref().map(|name| with_name(name, args));
-        let args = renamed.as_deref().unwrap_or(args);
+        let args = &*self.renames.resolve(args, self.level);
         self.is_command(args.first()?)
             .then(|| self.caller.refusal(args, self.db, self.level).is_none())
     }
@@ -434,9 +432,8 @@ impl Host for ReadOnlyRun<'_, '_> {
         protocol: Protocol,
         reply: &mut BytesMut,
     ) -> Result<(), Stop> {
-        let own_name = self.running.renames.own_name(args, self.running.level);
-        let renamed = own_name.as_ref().map(|name| with_name(name, args));
-        let args = renamed.as_deref().unwrap_or(args);
+        let renames = self.running.renames.clone();
+        let args = &*renames.resolve(args, self.running.level);
         self.pause()?;
         let is_quick = self.long_read_policy.is_none();
         let (view, seed, effects) = (&self.view, &mut self.seed, &mut *self.effects);
@@ -617,9 +614,8 @@ impl Host for Applying<'_, '_> {
         protocol: Protocol,
         reply: &mut BytesMut,
     ) -> Result<(), Stop> {
-        let own_name = self.running.renames.own_name(args, self.running.level);
-        let renamed = own_name.as_ref().map(|name| with_name(name, args));
-        let args = renamed.as_deref().unwrap_or(args);
+        let renames = self.running.renames.clone();
+        let args = &*renames.resolve(args, self.running.level);
         if !self.running.has_diverged
             && let Err(error) = reserve_message(self.txn, args)
         {

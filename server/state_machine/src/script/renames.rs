@@ -2,10 +2,15 @@
 //!
 //! The directive belongs to one node, but all replicas must run a script alike. So a request with a script carries the renames of its
 //! client's node, as far as they concern commands that scripts can call.
+//!
+//! The request carries them at every level, because the level may rise before the script runs. Below [`RENAMES_IN_SCRIPTS`], all versions
+//! ignore them.
+
+use std::borrow::Cow;
 
 use bytes::{Bytes, BytesMut};
 use commands::table::data_commands;
-use storage::level::{Level, RENAMES_IN_SCRIPTS};
+use storage::level::{FIRST, Level, RENAMES_IN_SCRIPTS};
 
 use super::OWN;
 use crate::framing;
@@ -32,31 +37,40 @@ impl Renames {
         Self(framed.clone())
     }
 
-    /// The field for a request at this level.
-    pub fn at(&self, level: Level) -> Option<&Bytes> {
-        (level >= RENAMES_IN_SCRIPTS && !self.0.is_empty()).then_some(&self.0)
+    /// The field for a request, and the level that the request needs. Once the Root applies renames, a script waits until its Region does.
+    #[inline]
+    pub fn for_request(&self, root_level: impl FnOnce() -> Level) -> Option<(Bytes, Level)> {
+        (!self.0.is_empty()).then(|| match root_level() >= RENAMES_IN_SCRIPTS {
+            true => (self.0.clone(), RENAMES_IN_SCRIPTS),
+            false => (self.0.clone(), FIRST),
+        })
     }
 
-    /// The own name of the command that a script means with `args`, if it differs. It is empty if no command has that name.
-    pub(super) fn own_name(&self, args: &[&[u8]], level: Level) -> Option<Bytes> {
-        let (framed, name) = (self.at(level)?, args.first()?);
+    /// The arguments of a script's call, with the command's own name. The name is empty if the command is removed or has a new name.
+    pub(super) fn resolve<'a>(&'a self, args: &'a [&'a [u8]], level: Level) -> Cow<'a, [&'a [u8]]> {
+        match args.first().and_then(|name| self.own_name(name, level)) {
+            Some(own_name) => Cow::Owned([&[own_name], &args[1..]].concat()),
+            None => Cow::Borrowed(args),
+        }
+    }
+
+    /// `None` if no rename concerns `name`.
+    fn own_name(&self, name: &[u8], level: Level) -> Option<&[u8]> {
+        if level < RENAMES_IN_SCRIPTS {
+            return None;
+        }
         let mut own_name = None;
-        for pair in framing::iter(framed).flatten() {
+        for pair in framing::iter(&self.0).flatten() {
             match pair[..] {
                 [own, new] if !new.is_empty() && new.eq_ignore_ascii_case(name) => {
-                    return Some(framed.slice_ref(own));
+                    return Some(own);
                 }
-                [own, _] if own.eq_ignore_ascii_case(name) => own_name = Some(Bytes::new()),
+                [own, _] if own.eq_ignore_ascii_case(name) => own_name = Some(&b""[..]),
                 _ => {}
             }
         }
         own_name
     }
-}
-
-/// The arguments with another command name.
-pub(super) fn with_name<'a>(name: &'a [u8], args: &[&'a [u8]]) -> Vec<&'a [u8]> {
-    [&[name], &args[1..]].concat()
 }
 
 #[cfg(test)]
@@ -72,7 +86,7 @@ mod tests {
             ("config", "hidden"),
         ];
         let renames = Renames::new(pairs.into_iter());
-        let own = |name: &str, level| renames.own_name(&[name.as_bytes()], level);
+        let own = |name: &str, level| renames.own_name(name.as_bytes(), level);
         for (name, found) in [
             ("SET", Some("get")),
             ("put", Some("set")),
@@ -84,7 +98,7 @@ mod tests {
         ] {
             assert_eq!(
                 own(name, RENAMES_IN_SCRIPTS),
-                found.map(Bytes::from),
+                found.map(str::as_bytes),
                 "{name}"
             );
             assert_eq!(own(name, Level(16)), None);
