@@ -147,6 +147,9 @@ fn a_cluster_whose_addresses_have_all_changed_keeps_its_old_series_until_it_adop
     until("the old series has been quiet", || {
         (cluster.nodes[0].client().text(&["RAFT.BACKUP", "ADOPT"]) == "1").then_some(())
     });
-    back_up(&cluster.nodes[1]);
-    assert_eq!(files(&url), [Path::new(&url).join(new)]);
+    // A concurrent backup may overwrite the stored lineage. The other nodes then learn of the adoption with the next survey.
+    until("a backup of another node deletes the old series", || {
+        back_up(&cluster.nodes[1]);
+        (files(&url) == [Path::new(&url).join(&new)]).then_some(())
+    });
 }
