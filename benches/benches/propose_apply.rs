@@ -19,7 +19,7 @@ use parking_lot::RwLock;
 use prost::Message;
 use raftstore::clock::Now;
 use raftstore::{
-    ApplyTask, Lease, Outbox, Peer, PeerConfig, Proposal, SharedLimits, SharedPriority,
+    ApplyTask, Lease, LogWriter, Outbox, Peer, PeerConfig, Proposal, SharedLimits, SharedPriority,
 };
 use state_machine::{Machine, framing};
 use storage::engine::lsm::{LsmEngine, LsmOptions};
@@ -259,10 +259,6 @@ impl Outbox for Tasks {
         self.0.push_back(task);
     }
 
-    fn clock_ns(&self) -> u64 {
-        Now::read().monotonic_ns
-    }
-
     fn quiesce(&mut self) {}
 
     fn reopen(&mut self) -> storage::Result<()> {
@@ -275,6 +271,7 @@ struct Node {
     peer: Peer,
     machine: Machine,
     tasks: Tasks,
+    writer: LogWriter,
     kv: Arc<dyn Engine>,
     answers: Arc<AtomicUsize>,
 }
@@ -326,6 +323,7 @@ impl Node {
             peer: peer.expect("raft accepts its state"),
             machine: Machine::new(Arc::new(RwLock::new(open(Arc::clone(&kv))))),
             tasks: Tasks::default(),
+            writer: LogWriter::default(),
             kv,
             answers: Arc::default(),
         };
@@ -369,7 +367,12 @@ impl Node {
             let now = Now::read();
             let ready = self.peer.handle_raft_ready(now, &mut self.tasks);
             let ready = ready.expect("the disk works");
-            if !ready && self.tasks.0.is_empty() {
+            if let Some(commit) = self.writer.begin([&mut self.peer], now.monotonic_ns) {
+                let result = commit.run(&*self.peer.storage().engines().raft);
+                let outcome = self.writer.finish(commit, result, now.monotonic_ns);
+                let outcome = outcome.expect("the disk works");
+                self.peer.on_persisted(outcome, now, &mut self.tasks);
+            } else if !ready && self.tasks.0.is_empty() {
                 return;
             }
             for task in self.tasks.0.drain(..) {

@@ -38,6 +38,20 @@ groups:
         annotations:
           summary: "Node {{ $labels.store }} of {{ $labels.job }} does not catch up."
           description: Check its disk and its network.
+      - alert: TinyKVApplyLag
+        expr: tinykv_raft_apply_lag_seconds > 5
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} applies writes more slowly than they arrive."
+          description: A failover to it would be slow. Give its volume more IOPS, or raise maxmemory.
+      - alert: TinyKVDiskHangs
+        expr: tinykv_raft_disk_hangs == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} does not respond."
+          description: Check the volume and the kernel's log.
       - alert: TinyKVManyElections
         expr: max by (job) (changes(tinykv_raft_term[15m])) > 5
         for: 0m

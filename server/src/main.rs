@@ -29,7 +29,9 @@ static ALLOCATOR: Mimalloc = Mimalloc;
 
 fn main() -> ExitCode {
     allocator::set_up();
-    run().unwrap_or_else(|error| refuse(&error.to_string()))
+    let code = run().unwrap_or_else(|error| refuse(&error.to_string()));
+    logging::flush();
+    code
 }
 
 /// Does what the arguments ask for. An error says what is wrong with them.
@@ -157,6 +159,7 @@ fn remove_unix_socket(path: &str) {
 
 /// Replaces this process by a new one with the same arguments. Returns only on failure, with the reason.
 fn start_again() -> String {
+    logging::flush();
     let error = same_command().map_or_else(|error| error, |mut command| command.exec());
     format!("cannot restart automatically: {error}. Start the server again to continue")
 }

@@ -56,18 +56,62 @@ value() {
     fail "node $1 does not answer"
 }
 
-# run APPENDFSYNC
-run() {
-    local id slow failing last
+# serves_its_clients ID: the node's disk hangs, and it has lost the leadership.
+serves_its_clients() {
+    local ask=(timeout 20 redis-cli -p "${PORT_OF[$1]}")
+    [ "$("${ask[@]}" set hung yes)" = OK ] || fail "a node whose disk hangs does not forward a write"
+    [ "$("${ask[@]}" get hung)" = yes ] || fail "a node whose disk hangs does not forward a read"
+    "${ask[@]}" info everything | holds '^raft_disk_hang_ms:[1-9]' || fail "INFO does not show that the disk hangs"
+}
+
+stop_nodes() {
+    local id
+    for id in 1 2 3; do
+        kill -9 "${NODE_PIDS[$id]}" 2>/dev/null || true
+        wait "${NODE_PIDS[$id]}" 2>/dev/null || true
+    done
+}
+
+# start_cluster OPTION...
+start_cluster() {
+    local id
     rm -rf "$WORK"/node-* "$WORK"/faults-* "$WORK/enough"
     choose_cluster_ports
-    : >"$WORK/acknowledged"
     for id in 1 2 3; do
-        start_node "$id" --appendfsync "$1"
+        start_node "$id" "$@"
     done
     for id in 1 2 3; do
         await "${PORT_OF[id]}" "node-$id"
     done
+}
+
+# The leader's disk hangs while clients only read.
+hang_in_read() {
+    local old new reader
+    start_cluster --maxmemory 32mb --block-cache-size 1mb
+    old=$(leader)
+    redis-cli -p "${PORT_OF[old]}" eval "for n = 1, 500 do redis.call('SETRANGE', n, 99999, n) end" 0 >/dev/null
+    redis-cli -p "${PORT_OF[old]}" raft.snapshot >/dev/null
+    for _ in $(seq 300); do
+        redis-cli -p "${PORT_OF[old]}" info everything | holds '^objects_dropped:[1-9]' && break
+        sleep 0.1
+    done
+    touch "$WORK/faults-$old/stall-reads"
+    seq 500 | sed 's/.*/getrange & -1 -1/' | redis-cli -p "${PORT_OF[old]}" >/dev/null &
+    reader=$!
+    new=$(leader "$old")
+    [ "$(timeout 20 redis-cli -p "${PORT_OF[new]}" set hung yes)" = OK ] || fail "writes do not go on while a read hangs"
+    rm "$WORK/faults-$old/stall-reads"
+    wait "$reader"
+    echo "a leader whose disk hangs in a read is replaced"
+    stop_nodes
+}
+
+# run APPENDFSYNC
+run() {
+    local id slow failing last
+    : >"$WORK/acknowledged"
+    start_cluster --appendfsync "$1"
 
     slow=$(leader)
     last=$((slow % 3 + 1))
@@ -88,9 +132,10 @@ run() {
         touch "$WORK/faults-$slow/stall"
         leader "$slow" >/dev/null
         more 50
+        serves_its_clients "$slow"
         rm "$WORK/faults-$slow/stall"
         value "$slow" >/dev/null
-        echo "$1: a leader whose disk stalls is replaced, and comes back"
+        echo "$1: a leader whose disk stalls is replaced, serves its clients meanwhile, and comes back"
     fi
 
     failing=$(leader)
@@ -113,11 +158,9 @@ run() {
     done
     [ -z "$(sort "$WORK/acknowledged" | uniq -d)" ] || fail "the same value was acknowledged twice"
     echo "$1: a node whose disk fails stops, and comes back; $(wc -l <"$WORK/acknowledged") increments, none lost"
-    for id in 1 2 3; do
-        kill -9 "${NODE_PIDS[$id]}" 2>/dev/null || true
-        wait "${NODE_PIDS[$id]}" 2>/dev/null || true
-    done
+    stop_nodes
 }
 
+hang_in_read
 run always
 short_form "appendfsync everysec" || run everysec

@@ -306,6 +306,16 @@ fn dependencies_point_one_way() {
 }
 
 #[test]
+fn nothing_in_the_raft_core_imports_the_store_that_drives_it() {
+    for (name, text) in all() {
+        let file = name.strip_prefix("server/raftstore/src/");
+        if file.is_some_and(|it| !it.starts_with("store/") && it != "lib.rs") {
+            assert!(!used_by(&text).contains(&"store"), "{name} uses store");
+        }
+    }
+}
+
+#[test]
 fn the_lower_crates_do_not_know_the_rest() {
     let root = root();
     for (member, strangers) in [

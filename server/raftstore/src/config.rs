@@ -1,9 +1,12 @@
 //! Timing and limits of a Peer.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use keyspace::types::Limits;
 use parking_lot::RwLock;
+use storage::engine::reserve::Reserve;
 use storage::ids::{LogIndex, PeerId, RegionId, StoreId};
 use storage::level::Level;
 use storage::proto::command as pb;
@@ -11,6 +14,7 @@ use storage::proto::command as pb;
 use crate::election::MAX_GROWTH;
 use crate::election::priority::SharedPriority;
 use crate::membership::identity::SharedIdentity;
+use crate::peer::compact::LogPin;
 use crate::peer::lease::{LEASE_MARGIN_PERCENT, ReadLeases};
 use crate::peer::levels::UpgradeHold;
 use crate::peer::mix;
@@ -72,6 +76,21 @@ pub struct PeerConfig {
     pub identity: SharedIdentity,
     /// The directive `memory-only`.
     pub memory_only: bool,
+}
+
+/// How a Region's driver and workers run.
+#[derive(Clone)]
+pub struct StoreOptions {
+    /// The space reserved on the data directory's file system. It also tracks the free space there.
+    pub reserve: Arc<Reserve>,
+    /// Bytes of the write set at which a checkpoint starts.
+    pub checkpoint_bytes: usize,
+    /// Age of the write set at which a checkpoint starts.
+    pub checkpoint_interval: Duration,
+    /// Whether the leader removes expired keys on its own; shared with DEBUG SET-ACTIVE-EXPIRE.
+    pub active_expire: Arc<AtomicBool>,
+    /// Keeps entries in the log for backups, if backups are enabled.
+    pub log_pin: Option<LogPin>,
 }
 
 /// The size limits, such as when flat collections become large, as the operator last set them. Clones share the value.

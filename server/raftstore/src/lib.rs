@@ -14,15 +14,19 @@
 //! | `memory_only` | Memory-only mode: when keys are not written to disk, and how a Peer recovers keys that it has lost |
 //! | `time` | Clocks, the Region's logical time, and the search for expired keys |
 //! | `apply` | The apply worker, which executes entries, makes checkpoints and keeps memory within its limit |
+//! | `log_writer` | The log writer, which commits the staged changes of all Peers with one write and one fsync |
 //! | `store` | The store thread, which drives all Peers: its inbox, its timers and the driver of each Peer |
+//!
+//! `store` drives the other modules, and none of them imports it.
 //!
 //! # The life of a write
 //!
 //! 1. The Region passes a connection's batch of pipelined commands to the [`RaftRouter`]. The batch waits in the store thread's inbox.
 //! 2. The store thread drains the inbox. `Peer::propose_raft_command` checks leadership, epoch, term and disk space. It adds the time and a
 //!    random seed, and *proposes* all waiting batches as one entry.
-//! 3. `Peer::handle_raft_ready` sends the leader's append messages. Then `PeerStorage::save_ready_state` *appends* the entry and *persists*
-//!    it. This is a group commit: one write and one fsync serve any number of clients, and several Regions ([`handle_raft_readies`]).
+//! 3. `Peer::handle_raft_ready` calls `PeerStorage::save_ready_state`, which *appends* the entry and stages it, and then sends the leader's
+//!    append messages. The [`LogWriter`] *persists* the staged changes. This is a group commit: one write and one fsync serve any number of
+//!    clients and Regions. `Peer::on_persisted` then sends the acknowledgements that have waited for it.
 //! 4. The entry is *committed* when a quorum has persisted it. The Peer passes it to the apply worker, together with the callbacks that
 //!    were registered for its term and index.
 //! 5. The apply worker *applies* the entry: it executes the commands on the Region's memory under the exclusive lock, and replies. The
@@ -45,11 +49,13 @@
 //! # The life of a Peer
 //!
 //! `Peer::new` takes an opened `PeerStorage`. A driver calls `tick`, `step`, `propose_raft_command`, `read_index` and `on_applied` in any
-//! order, and then `handle_raft_ready`. Only one thread at a time may drive a Peer.
+//! order, and then `handle_raft_ready`. These calls continue while a write of the log is in flight. Only one thread at a time may drive a
+//! Peer.
 //!
 //! A Peer uses no socket, clock or thread. It receives the time as [`clock::Now`], emits messages and apply tasks through [`Outbox`], and
-//! accesses the disk through `storage::engine::Engine`. The store thread and the simulation can therefore drive the same code. On a single
-//! node, an I/O thread that has only a few writes also drives the Peer, if no other thread is driving it (`drivers::DriverLock`).
+//! leaves its writes to the [`LogWriter`]. The store thread and the simulation can therefore drive the same code. It waits for the disk
+//! only to install a snapshot, and to read entries that are no longer in memory. On a single node, an I/O thread that has only a few writes
+//! also drives the Peer, if no other thread is driving it (`drivers::DriverLock`).
 //!
 //! An initial member of a cluster takes part in Raft only after enough other members have recorded it ([`Peer::is_admitted`]), and never
 //! after it has lost its disk. After a power failure with `appendfsync everysec`, a Peer may have lost the tail of its log. It does not
@@ -72,21 +78,27 @@ mod catch_up;
 mod config;
 mod election;
 mod error;
+mod fatal;
+mod log_writer;
 mod logger;
 mod membership;
 mod memory_only;
 mod peer;
+mod queue;
 mod status;
 mod store;
+mod threads;
 mod time;
 
 pub use apply::{Applied, ApplyTask, Callback, CommittedEntry, OpenDataset, ReadCallback};
 pub use catch_up::{CatchUpStage, CatchingUp};
-pub use config::{PeerConfig, SharedLimits};
+pub use config::{PeerConfig, SharedLimits, StoreOptions};
 pub use election::boot;
 pub use election::disk::DiskRoom;
 pub use election::priority::SharedPriority;
 pub use error::{Error, Result};
+pub use fatal::{fatal, on_damage, refuse_to_serve};
+pub use log_writer::{GroupCommit, LogWriter, WriteOutcome};
 pub use logger::region_span;
 pub use membership::bootstrap::first_descriptor;
 pub use membership::identity::SharedIdentity;
@@ -97,13 +109,11 @@ pub use peer::lease::{Lease, ReadLeases};
 pub use peer::levels::UpgradeHold;
 pub use peer::parked::{HELD_TOO_LONG, LONGEST_WAIT_FOR_HOLD};
 pub use peer::propose::{Proposal, Upkeep};
-pub use peer::ready::{Outbox, handle_raft_readies};
+pub use peer::ready::Outbox;
 pub use peer::{Peer, StepResult};
 pub use status::{Leadership, PeerProgress, Role, Status};
 pub use store::router::{GatheredProposals, RaftRouter};
-pub use store::{
-    RegionThreads, StoreOptions, StoreThread, StoreTransport, fatal, on_damage, refuse_to_serve,
-};
+pub use store::{RegionThreads, StoreThread, StoreTransport};
 pub use time::LogicalTime;
 pub use time::clock;
 pub use time::clocks::ClockApart;

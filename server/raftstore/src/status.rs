@@ -53,6 +53,8 @@ pub struct PeerProgress {
     pub matched: LogIndex,
     /// The last index that it has reported as synced to disk.
     pub synced: LogIndex,
+    /// How long its oldest committed entry has waited to be applied, as it last reported.
+    pub apply_lag_ms: u64,
     /// It responds, and is not shutting down.
     pub active: bool,
     /// It may vote.
@@ -86,6 +88,10 @@ pub struct Status {
     pub commit_index: LogIndex,
     /// Last applied index.
     pub applied_index: LogIndex,
+    /// How long the oldest committed entry has waited to be applied.
+    pub apply_lag_ms: u64,
+    /// For how long a read or write has been waiting for this node's disk, once that counts as a hang; otherwise 0.
+    pub disk_hang_ms: u64,
     /// The applied index that the kv engine holds durably.
     pub checkpoint_index: LogIndex,
     /// The last index that this node has synced to disk.
@@ -214,6 +220,8 @@ impl Peer {
             last_index: LogIndex(raft.raft_log.last_index()),
             commit_index: LogIndex(raft.raft_log.committed),
             applied_index: self.applied,
+            apply_lag_ms: self.apply_lag.own_ms,
+            disk_hang_ms: self.disk_hang_ms(),
             checkpoint_index: storage.checkpoint_index(),
             synced_index: self.synced.own(),
             majority_synced_index: self.majority_synced(),
@@ -257,6 +265,10 @@ impl Peer {
                 store: store_of(id),
                 matched: LogIndex(progress.matched),
                 synced: self.synced.of(PeerId(id), LogIndex(progress.matched)),
+                apply_lag_ms: match PeerId(id) == self.config.peer {
+                    true => self.apply_lag.own_ms,
+                    false => self.apply_lag.of(PeerId(id)),
+                },
                 active: self.is_active(id),
                 voter: votes(id),
                 observer: self.roles.observes(id),

@@ -78,8 +78,10 @@ pub use events::history::{
 pub use events::{EventQueue, RegionEvent, TakenEvents};
 pub use memory::bounds::FULL_BYTES;
 pub use memory::clearing;
+pub use memory::early_reads::KeyReader;
 pub use memory::evictor::{Eviction, Evictor};
 pub use memory::pressure::Pressure;
+pub use memory::read_ahead::{DiskRead, PARALLEL_READS, ReadAhead};
 pub use memory_only::{KeyState, MemoryOnly, MemoryOnlyStatus, SaveGuard};
 pub use request::framing;
 pub use request::kept_replies::KeptReplies;

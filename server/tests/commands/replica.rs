@@ -165,7 +165,7 @@ impl Replica {
     pub(super) fn warm(&self, keys: usize) {
         let mut dataset = self.machine.change();
         dataset.load_again();
-        dataset.promote(keys).unwrap();
+        dataset.promote(keys, false).unwrap();
         dataset.load_next(keys).unwrap();
         while let Some(load) = dataset.next_load().unwrap() {
             dataset

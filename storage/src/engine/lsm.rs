@@ -47,10 +47,14 @@ mod presync;
 mod reclaim;
 mod repair;
 mod reread;
+#[cfg(target_os = "linux")]
+mod resume;
+mod running_reads;
 mod space;
 mod strays;
 mod trim;
 mod verify;
+mod view;
 pub(crate) mod writeback;
 mod zeros;
 
@@ -65,7 +69,7 @@ use fjall::compaction::filter::Factory;
 use fjall::config::{BlockSizePolicy, CompressionPolicy, FilterPolicy, PartitioningPolicy};
 use fjall::{
     AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch,
-    PersistMode, Readable, Snapshot,
+    PersistMode,
 };
 use parking_lot::RwLock;
 
@@ -85,8 +89,10 @@ use keeper::FileKeeper;
 use obsolete::Obsolete;
 pub use obsolete::ObsoleteFilter;
 use presync::Presync;
+use running_reads::RunningReads;
 use space::{CHECK_BYTES, DiskSpace};
 use trim::Trimmer;
+use view::{LsmView, detached};
 use writeback::Writeback;
 use zeros::Zeros;
 
@@ -134,7 +140,7 @@ pub struct LsmOptions {
     pub obsolete: Option<ObsoleteFilter>,
     /// Times the compactions of an engine that ingests.
     pub stopwatch: Option<Stopwatch>,
-    /// Times the reads of single keys.
+    /// Times the reads of single keys, and the first read of each scan.
     pub read_timer: Option<ReadTimer>,
     /// Called by a background thread before it waits for more work, so that the allocator can release the thread's memory.
     pub before_rest: fn(),
@@ -232,6 +238,7 @@ pub struct LsmEngine {
     space: DiskSpace,
     failure: Arc<EngineFailure>,
     read_timer: Option<ReadTimer>,
+    reads: Arc<RunningReads>,
 }
 
 impl LsmEngine {
@@ -272,6 +279,15 @@ impl LsmEngine {
         obsolete.set_tables(tables(&keyspace));
         creation::sync_names(dir)?;
         let opening = Arc::default();
+        #[cfg(target_os = "linux")]
+        if options.zeros_ahead
+            && let Err(error) = resume::write_in_place(dir)
+        {
+            tracing::warn!(
+                "{}: cannot preallocate the journal, which makes writes slower: {error}",
+                dir.display()
+            );
+        }
         let zeros = match options.zeros_ahead {
             true => Zeros::start(dir)?,
             false => None,
@@ -333,6 +349,7 @@ impl LsmEngine {
             space,
             failure,
             read_timer: options.read_timer,
+            reads: Arc::default(),
         })
     }
 
@@ -343,7 +360,28 @@ impl LsmEngine {
             snapshot: self.database.snapshot(),
             keyspace: self.keyspace.clone(),
             gaps: self.gaps.clone(),
+            reads: Arc::clone(&self.reads),
         }
+    }
+
+    fn timed(&self, read: &mut dyn FnMut()) {
+        match &self.read_timer {
+            Some(time) => time(read),
+            None => read(),
+        }
+    }
+
+    /// Times the first read, which has to seek.
+    fn timed_scan(&self, mut scan: Scan<'static>) -> Scan<'_> {
+        let mut has_begun = false;
+        Box::new(std::iter::from_fn(move || {
+            if std::mem::replace(&mut has_begun, true) {
+                return scan.next();
+            }
+            let mut first = None;
+            self.timed(&mut || first = scan.next());
+            first
+        }))
     }
 
     fn commit(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
@@ -448,22 +486,18 @@ impl Reader for LsmEngine {
             compactor.count_read();
         }
         let mut found = Ok(None);
-        let mut read = || found = self.keyspace.get(key);
-        match &self.read_timer {
-            Some(time) => time(&mut read),
-            None => read(),
-        }
+        self.timed(&mut || found = self.reads.track(|| self.keyspace.get(key)));
         Ok(found
             .map_err(|error| self.failure.of_read(error))?
             .map(detached))
     }
 
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
-        self.view_now().into_scan(start, end, false)
+        self.timed_scan(self.view_now().into_scan(start, end, false))
     }
 
     fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
-        self.view_now().into_scan(start, end, true)
+        self.timed_scan(self.view_now().into_scan(start, end, true))
     }
 }
 
@@ -527,6 +561,10 @@ impl Engine for LsmEngine {
         }
     }
 
+    fn has_overdue_read(&self) -> bool {
+        self.reads.poll()
+    }
+
     fn set_seldom_read(&self, is_seldom_read: bool) {
         if let Some(compactor) = &self.compactor {
             compactor.state.set_seldom_read(is_seldom_read);
@@ -567,78 +605,14 @@ impl Engine for LsmEngine {
     }
 
     fn disk_bytes(&self) -> u64 {
-        // Ingestions leave the journal empty: a sparse file, which fjall counts as 64 MB.
+        // Ingestions leave the journal empty: a sparse file, which would count as 64 MB.
         if self.compactor.is_some() {
             return self.keyspace.disk_space();
         }
-        self.database.disk_space().unwrap_or(0)
-    }
-}
-
-#[derive(Clone)]
-struct LsmView {
-    snapshot: Snapshot,
-    keyspace: Keyspace,
-    gaps: Option<Arc<Gaps>>,
-    failure: Arc<EngineFailure>,
-}
-
-impl LsmView {
-    fn into_scan(mut self, start: &[u8], end: &[u8], backwards: bool) -> Scan<'static> {
-        match self.gaps.take().filter(|_| start < end) {
-            Some(gaps) => {
-                let keys = Bytes::copy_from_slice(start)..Bytes::copy_from_slice(end);
-                gaps.scan(self, keys, backwards)
-            }
-            None => self.pairs(start, end, backwards),
-        }
-    }
-
-    /// The iterator keeps the snapshot alive by itself, so it may outlive this view.
-    fn pairs(&self, start: &[u8], end: &[u8], backwards: bool) -> Scan<'static> {
-        let pairs = if end.is_empty() {
-            self.snapshot.range(&self.keyspace, start..)
-        } else if start < end {
-            self.snapshot.range(&self.keyspace, start..end)
-        } else {
-            return Box::new(std::iter::empty());
-        };
-        let failure = Arc::clone(&self.failure);
-        let read_pair = move |pair: fjall::Guard| {
-            let (key, value) = pair.into_inner().map_err(|error| failure.of_read(error))?;
-            Ok((key.into(), value.into()))
-        };
-        match backwards {
-            true => Box::new(pairs.rev().map(read_pair)),
-            false => Box::new(pairs.map(read_pair)),
-        }
-    }
-}
-
-/// Copies a small record out of its block's buffer. Otherwise a caller that holds many small records would keep a block alive for each.
-fn detached(record: fjall::Slice) -> Bytes {
-    const COPIED_MAX_BYTES: usize = 4096;
-    match record.len() <= COPIED_MAX_BYTES {
-        true => Bytes::copy_from_slice(&record),
-        false => record.into(),
-    }
-}
-
-impl Reader for LsmView {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        Ok(self
-            .snapshot
-            .get(&self.keyspace, key)
-            .map_err(|error| self.failure.of_read(error))?
-            .map(detached))
-    }
-
-    fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
-        self.clone().into_scan(start, end, false)
-    }
-
-    fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
-        self.clone().into_scan(start, end, true)
+        // fjall's own sum takes the journal's lock, so it would wait for a sync.
+        let journals = journal::journals(&self.dir).unwrap_or_default();
+        let lengths = journals.iter().filter_map(|path| path.metadata().ok());
+        self.keyspace.disk_space() + lengths.map(|it| it.len()).sum::<u64>()
     }
 }
 
@@ -783,6 +757,29 @@ mod tests {
         let engine = LsmEngine::open(dir.path(), options).unwrap();
         let left = (50..200u32).filter(|n| engine.get(&n.to_be_bytes()).unwrap().is_some());
         assert_eq!(left.count(), 150);
+    }
+
+    #[test]
+    fn the_last_operation_of_a_batch_on_a_key_wins_also_after_reopening() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut batch = WriteBatch::new();
+        batch.put("deleted", "old");
+        batch.delete("restored");
+        batch.put("replaced", "old");
+        batch.delete("deleted");
+        batch.put("restored", "new");
+        batch.put("replaced", "new");
+        let values = |engine: &LsmEngine| -> Vec<_> {
+            engine.scan(b"", b"").map(|pair| pair.unwrap().1).collect()
+        };
+        let engine = LsmEngine::open(dir.path(), LsmOptions::raft()).unwrap();
+        engine.write(batch, Durability::Synced).unwrap();
+        assert_eq!(values(&engine), ["new", "new"]);
+        drop(engine);
+        let engine = LsmEngine::open(dir.path(), LsmOptions::raft()).unwrap();
+        assert_eq!(values(&engine), ["new", "new"]);
+        compact(&engine);
+        assert_eq!(values(&engine), ["new", "new"]);
     }
 
     #[test]

@@ -40,6 +40,7 @@ struct Faults {
     /// Why every write is refused from now on.
     dead: Option<String>,
     full: bool,
+    refuse_next_write: bool,
     fail_next_sync: bool,
     writes_before_failure: Option<u64>,
     writes_before_full: Option<u64>,
@@ -92,6 +93,11 @@ impl MemoryEngine {
     /// From now on (or no longer) every write is refused with [`Error::Full`] and changes nothing.
     pub fn set_full(&self, full: bool) {
         self.inner.lock().faults.full = full;
+    }
+
+    /// Only the next write is refused with [`Error::Full`], like one that is too large for the free space.
+    pub fn refuse_next_write(&self) {
+        self.inner.lock().faults.refuse_next_write = true;
     }
 
     /// `writes` more batches or ingestions succeed, then the engine is full as after [`Self::set_full`].
@@ -148,7 +154,7 @@ impl MemoryEngineState {
             self.faults.writes_before_full = left.checked_sub(1);
             self.faults.full |= left == 0;
         }
-        if self.faults.full {
+        if std::mem::take(&mut self.faults.refuse_next_write) || self.faults.full {
             return Err(Error::Full);
         }
         match &mut self.faults.writes_before_failure {

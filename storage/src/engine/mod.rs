@@ -67,6 +67,12 @@ impl WriteBatch {
         self.ops.push((key, None));
     }
 
+    /// Adds the operations of `other`. Their keys and values are shared, not copied.
+    pub fn extend_from(&mut self, other: &Self) {
+        self.bytes += other.bytes;
+        self.ops.extend_from_slice(&other.ops);
+    }
+
     /// True without operations.
     pub fn is_empty(&self) -> bool {
         self.ops.is_empty()
@@ -144,6 +150,11 @@ pub trait Engine: Reader + 'static {
     /// should be written for now.
     fn check(&self) -> Result<()> {
         Ok(())
+    }
+    /// Whether a read is still running that had begun before the last call that returned false. One caller polls this, to detect a disk
+    /// that hangs.
+    fn has_overdue_read(&self) -> bool {
+        false
     }
     /// Tells whether the records are seldom read. The engine may then compact less often, which makes reads slower and takes more space.
     fn set_seldom_read(&self, _is_seldom_read: bool) {}

@@ -4,7 +4,6 @@ use raft::eraftpb::Entry;
 use raft::util::entry_approximate_size;
 
 use super::PeerStorage;
-use crate::engine::WriteBatch;
 use crate::ids::{LogIndex, Term};
 use crate::{Result, keys};
 
@@ -12,15 +11,13 @@ use crate::{Result, keys};
 const UNCOPIED_BYTES: usize = 16 << 10;
 
 impl PeerStorage {
-    /// Puts `entries` into `batch` and moves `last_index` and `last_term` to the last of them. They can be read at once, before the batch
+    /// Puts `entries` into the staged batch, and moves `last_index` and `last_term` to the last of them. They can be read at once, before the batch
     /// is committed. If they overwrite a longer conflicting tail, the rest of that tail is deleted. Otherwise it could be mistaken for
     /// entries of this log after a restart.
     ///
-    /// Appending the same entries again, after their batch was refused, puts the same operations into the new batch.
-    ///
     /// # Panics
     /// When `entries` have a gap, leave one after the log, or overwrite what is applied: raft never does.
-    pub fn append(&mut self, entries: &[Entry], batch: &mut WriteBatch) -> Result<()> {
+    pub fn append(&mut self, entries: &[Entry]) -> Result<()> {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return Ok(());
         };
@@ -42,15 +39,16 @@ impl PeerStorage {
                 }
             };
             stale_bytes += self.cache.append(&[cached]) as u64;
-            batch.put(keys::log_entry(self.region_id, index), value);
+            let key = keys::log_entry(self.region_id, index);
+            self.staged.batch.put(key, value);
         }
-        for stale in last.index + 1..=self.stored_last_index.get() {
-            batch.delete(keys::log_entry(self.region_id, LogIndex(stale)));
+        for stale in last.index + 1..=self.last_index.get() {
+            let key = keys::log_entry(self.region_id, LogIndex(stale));
+            self.staged.batch.delete(key);
         }
         let bytes: usize = entries.iter().map(entry_approximate_size).sum();
         self.sizes.cut(LogIndex(first.index), stale_bytes);
         self.sizes.append(LogIndex(last.index), bytes as u64);
-        self.stored_last_index = self.stored_last_index.max(LogIndex(last.index));
         self.last_index = LogIndex(last.index);
         self.last_term = Term(last.term);
         Ok(())

@@ -5,7 +5,7 @@ use prost::Message;
 use raft::eraftpb::HardState;
 
 use super::marks::Marks;
-use super::{PeerStorage, encode_local_state, read_optional};
+use super::{PeerStorage, local_state_of, read_optional};
 use crate::engine::{Durability, Engine, Engines, WriteBatch};
 use crate::error::ADVICE;
 use crate::ids::{LogIndex, RegionId, Term};
@@ -124,7 +124,7 @@ pub(super) fn first_states(engines: &Engines, region: &Region) -> Result<(WriteB
     let mut raft = WriteBatch::new();
     raft.put(
         keys::raft_state(id),
-        encode_local_state(&hard_state, (index, term), (index, term), Marks::default()),
+        local_state_of(&hard_state, (index, term), (index, term), Marks::default()).encode_to_vec(),
     );
 
     let conf_state = ConfState {

@@ -3,7 +3,7 @@
 use prost::Message;
 
 use super::{PeerStorage, read_optional};
-use crate::engine::{Durability, Engines, WriteBatch};
+use crate::engine::Engines;
 use crate::ids::FIRST_REGION;
 use crate::proto::store::{BootstrapState, Region, StoreBirth, StoreIdent};
 use crate::{Result, keys};
@@ -35,13 +35,14 @@ impl PeerStorage {
         &self.bootstrap
     }
 
-    /// Saves the bootstrap state durably.
-    pub fn save_bootstrap_state(&mut self, state: BootstrapState) -> Result<()> {
-        let mut batch = WriteBatch::new();
-        batch.put(keys::bootstrap_state(), state.encode_to_vec());
-        self.engines.raft.write(batch, Durability::Synced)?;
+    /// Stages the bootstrap state for a synced write.
+    pub fn save_bootstrap_state(&mut self, state: BootstrapState) {
+        let staged = &mut self.staged;
+        staged
+            .batch
+            .put(keys::bootstrap_state(), state.encode_to_vec());
+        staged.must_sync = true;
         self.bootstrap = state;
-        Ok(())
     }
 }
 

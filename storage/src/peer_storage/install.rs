@@ -11,7 +11,8 @@
 //! 4. kv: RegionLocalState := Normal, with the snapshot's Region. Only after the file was read to its end and found good.
 //! 5. the file is removed, and the engine may drop the old entries.
 //!
-//! No checkpoint may be running meanwhile: its records are older than the snapshot's and would win.
+//! No checkpoint may be running meanwhile: its records are older than the snapshot's and would win. For the same reason, the Region may have
+//! no write in flight.
 
 use std::cmp::Ordering;
 use std::iter::Peekable;
@@ -24,7 +25,7 @@ use raft::eraftpb::HardState;
 use super::marks::Marks;
 use super::sizes::LogSizes;
 use super::stubs::Stubs;
-use super::{PeerStorage, encode_local_state, forget_log};
+use super::{PeerStorage, forget_log, local_state_of};
 use crate::engine::{Durability, Engines, Scan, WriteBatch};
 use crate::ids::{LogIndex, RegionId, Term};
 use crate::proto::store::{PeerState, Region, RegionLocalState};
@@ -35,11 +36,11 @@ impl PeerStorage {
     /// Installs the snapshot of `ready` from the received file and returns its index.
     pub(super) fn install_snapshot(&mut self, ready: &Ready) -> Result<LogIndex> {
         let metadata = ready.snapshot().get_metadata();
-        let at = (LogIndex(metadata.index), Term(metadata.term));
-        if self.received.is_none() && at == (self.truncated_index, self.truncated_term) {
-            // This is a retry: the snapshot is installed, but the disk had no space for the entries of the same Ready.
-            return Ok(at.0);
-        }
+        assert!(
+            self.is_written(),
+            "Region {}: an older write would undo the installation of a snapshot",
+            self.region_id
+        );
         let file = self
             .received
             .clone()
@@ -64,6 +65,7 @@ impl PeerStorage {
         );
         // The old records are deleted only after the new ones are written.
         self.engines.kv.check_room(file.size_bytes()?)?;
+        self.is_installing = true;
         let hard_state = ready.hs().unwrap_or(&self.hard_state);
         let installation = Installation {
             engines: &self.engines,
@@ -71,13 +73,13 @@ impl PeerStorage {
             old_region: &self.region,
             file: &file,
             hard_state: &raised(hard_state, &file),
-            stored_last_index: self.stored_last_index,
+            stored_last_index: self.last_index,
             marks: self.marks,
             format: self.options.record_format,
         };
         installation.run()?;
         self.hard_state = installation.hard_state.clone();
-        self.is_marked = true;
+        (self.is_marked, self.is_installing) = (true, false);
         self.region = file.region();
         self.conf_state = file.metadata().take_conf_state();
         self.truncated_index = file.index();
@@ -86,7 +88,6 @@ impl PeerStorage {
         self.applied_index = file.index();
         self.last_index = file.index();
         self.last_term = file.term();
-        self.stored_last_index = file.index();
         self.cache.clear();
         self.stubs = Stubs::after(file.index(), file.apply_state().is_partial);
         self.sizes = LogSizes::after(file.index());
@@ -128,7 +129,7 @@ impl Installation<'_> {
         self.reset_log()?;
         self.replace_records()?;
         self.mark_normal()?;
-        forget_log(self.engines, self.region_id, self.file.index());
+        forget_log(&*self.engines.raft, self.region_id, self.file.index());
         Ok(())
     }
 
@@ -148,7 +149,7 @@ impl Installation<'_> {
         }
         batch.put(
             keys::raft_state(self.region_id),
-            encode_local_state(self.hard_state, at, at, self.marks),
+            local_state_of(self.hard_state, at, at, self.marks).encode_to_vec(),
         );
         self.engines.raft.write(batch, Durability::Synced)
     }

@@ -10,8 +10,7 @@
 //!
 //! The module `lost_tail` of the server's `raftstore` explains the effect on votes.
 
-use crate::Result;
-use crate::engine::{Durability, WriteBatch};
+use crate::engine::Durability;
 use crate::ids::Term;
 use crate::proto::store::RaftLocalState;
 
@@ -84,22 +83,12 @@ impl PeerStorage {
         self.marks.is_damaged
     }
 
-    /// Records that entries up to this term are known to be missing, although no power failure explains it. See [`Self::save_damage`].
+    /// Records that entries up to this term are known to be missing, although no power failure explains it. The mark is staged at once,
+    /// because after a restart no leader may be there to reveal the damage.
     pub fn note_damage(&mut self, term: Term) {
         self.marks.forgotten_term = term.get();
         self.marks.is_damaged = true;
-        self.is_marked = false;
-    }
-
-    /// Makes [`Self::note_damage`] durable, unless a write has done that. After a restart, no leader may be there to reveal the damage.
-    pub fn save_damage(&mut self) -> Result<()> {
-        if self.marks.is_damaged && !self.is_marked {
-            let mut batch = WriteBatch::new();
-            self.put_local_state(&self.hard_state, &mut batch);
-            self.engines.raft.write(batch, Durability::Synced)?;
-            self.is_marked = true;
-        }
-        Ok(())
+        self.stage_state(true);
     }
 
     /// Records that the log is complete again. This becomes durable with the next write; a restart before that still finds the mark.
@@ -108,16 +97,14 @@ impl PeerStorage {
         self.marks.is_damaged = false;
     }
 
-    /// Call it at a clean shutdown. Makes everything durable, including the newest commit index, so that the next process can apply the
-    /// committed entries at once.
-    pub fn close(&mut self) -> Result<()> {
+    /// Call it at a clean shutdown. Stages a write that makes everything durable, including the newest commit index, so that the next
+    /// process can apply the committed entries at once.
+    pub fn close(&mut self) {
         let boot = std::mem::take(&mut self.marks.unsynced_boot);
-        let mut batch = WriteBatch::new();
-        self.put_local_state(&self.hard_state, &mut batch);
+        self.stage_state(true);
         // Any later write marks the log again.
         self.marks.unsynced_boot = boot;
         self.is_marked = false;
-        self.engines.raft.write(batch, Durability::Synced)
     }
 }
 

@@ -12,7 +12,8 @@
 //! | [`append`] | entries into the raft batch; the stale tail is deleted |
 //! | `large` | entries that are not copied on their way into the log |
 //! | `stubs` | with `memory-only`: entries that are stored without their data |
-//! | [`ready`] | `save_ready_state`: the pair of batches, one fsync |
+//! | [`ready`] | `save_ready_state`: the pair of batches |
+//! | [`write`](mod@write) | the staged changes, and their group commit with one fsync |
 //! | [`compact`] | moves the truncated index up to a durable checkpoint |
 //! | [`snapshot`] | hands out snapshots that raft asked for |
 //! | [`marks`] | whether the end of the log may have been lost |
@@ -20,12 +21,12 @@
 //! | [`read`] | `raft::Storage`, from the cached tail and below it from the engine |
 //! | [`invariants`] | what must always hold |
 //!
-//! The life of an entry here: `save_ready_state` appends it (cache and engine, one fsync for all entries of the Ready); raft reads it back
-//! from the cache to send and to apply it; [`PeerStorage::set_applied`] lets the cache drop it; [`PeerStorage::checkpointed`] says that its
-//! effect is in the kv engine; [`PeerStorage::compact`] discards it.
+//! The life of an entry here: `save_ready_state` *appends* it to the cache and to the staged [`LogWrite`]. The owner of the storage commits
+//! that write, and the entry is then *written*; an fsync makes it *synced*. Raft reads it back from the cache to send and to apply it.
+//! [`PeerStorage::set_applied`] lets the cache drop it, [`PeerStorage::checkpointed`] says that its effect is in the kv engine, and
+//! [`PeerStorage::compact`] discards it.
 //!
-//! Errors: [`crate::Error::Full`] means that nothing happened, and the same call with the same Ready may be made again
-//! when there is room. Every other error is fatal to the node.
+//! Errors: after [`crate::Error::Full`], the same call may be made again when there is room. Every other error is fatal to the node.
 
 pub mod append;
 pub mod bootstrap;
@@ -46,6 +47,7 @@ mod sizes;
 pub mod snapshot;
 mod stubs;
 pub mod vacant;
+pub mod write;
 
 use std::path::PathBuf;
 
@@ -65,11 +67,13 @@ use invariants::Positions;
 use marks::{Boot, Marks};
 use sizes::LogSizes;
 use snapshot::SnapshotSlot;
+use write::{InFlightWrites, StagedChanges};
 
 pub use large::{LARGE_ENTRY_BYTES, LargeEntry};
-pub use ready::{LogWrite, SYNCED_CONTEXT, SavedReady, Staged};
+pub use ready::{SYNCED_CONTEXT, SavedReady};
 pub use snapshot::SnapshotTask;
 pub use stubs::{RESET_CONTEXT, STUB_CONTEXT, is_stub};
+pub use write::LogWrite;
 
 /// See [`PeerStorage::most_cached_bytes`].
 const CACHE_FACTOR: u64 = 8;
@@ -93,7 +97,7 @@ pub struct PeerStorageOptions {
 /// The Raft log and state of one Peer. Owned by `RawNode`.
 ///
 /// Invariants, see [`invariants`]: `truncated ≤ checkpoint ≤ applied ≤ commit ≤ last`; the engine holds every entry in
-/// `truncated + 1 ..= last`, except those of a write that failed with [`crate::Error::Full`]; the cache holds a contiguous tail of the log,
+/// `truncated + 1 ..= last`, except those of a [`LogWrite`] that is not committed yet; the cache holds a contiguous tail of the log,
 /// with every entry appended since the start that is not yet applied.
 pub struct PeerStorage {
     engines: Engines,
@@ -106,7 +110,7 @@ pub struct PeerStorage {
     configured_index: LogIndex,
     hard_state: HardState,
     marks: Marks,
-    /// Whether `marks` are on disk. If not, the next batch must be synced.
+    /// Whether `marks` are on disk, or staged in a synced write. If not, the next write must be synced.
     is_marked: bool,
     truncated_index: LogIndex,
     truncated_term: Term,
@@ -116,8 +120,10 @@ pub struct PeerStorage {
     opened_level: Level,
     last_index: LogIndex,
     last_term: Term,
-    /// The greatest index that the engine may hold; above `last_index` until a stale tail is deleted.
-    stored_last_index: LogIndex,
+    staged: StagedChanges,
+    in_flight: Option<InFlightWrites>,
+    /// The installation of a snapshot has begun, and waits for disk space.
+    is_installing: bool,
     cache: LogCache,
     stubs: stubs::Stubs,
     /// This log's share of the limits for all logs of the node.
@@ -253,10 +259,6 @@ impl PeerStorage {
     /// The apply worker has applied everything up to `index`. An applied entry is committed by definition: raft also
     /// hands out committed entries with a LightReady, whose commit index is in no HardState yet.
     pub fn set_applied(&mut self, index: LogIndex) {
-        if index < self.truncated_index {
-            // A late report: a snapshot is installed, and the entries of its Ready wait for disk space.
-            return;
-        }
         assert!(
             index >= self.applied_index,
             "applied index went from {} back to {index}",
@@ -331,13 +333,13 @@ fn read_required<M: Message + Default>(
     read_optional(engine, key, what)?.ok_or_else(|| Error::corrupt(what, "it is missing"))
 }
 
-/// Encodes a RaftLocalState.
-fn encode_local_state(
+/// Builds a RaftLocalState.
+fn local_state_of(
     hard_state: &HardState,
     last: (LogIndex, Term),
     truncated: (LogIndex, Term),
     marks: Marks,
-) -> Vec<u8> {
+) -> RaftLocalState {
     RaftLocalState {
         hard_state: Some(crate::proto::raft::HardState {
             term: hard_state.term,
@@ -352,12 +354,11 @@ fn encode_local_state(
         forgotten_term: marks.forgotten_term,
         is_damaged: marks.is_damaged,
     }
-    .encode_to_vec()
 }
 
 /// Tells the raft engine that the entries up to `truncated` are not needed any more.
-fn forget_log(engines: &Engines, region: RegionId, truncated: LogIndex) {
-    engines.raft.forget(
+fn forget_log(raft: &dyn Engine, region: RegionId, truncated: LogIndex) {
+    raft.forget(
         &keys::log_entry(region, LogIndex(0)),
         &keys::log_entry(region, truncated.next()),
     );

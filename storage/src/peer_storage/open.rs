@@ -1,6 +1,7 @@
 //! `open`: reads and checks the state that an earlier process left, and finishes interrupted work.
 
 use parking_lot::Mutex;
+use prost::Message as _;
 use raft::eraftpb::{ConfState, HardState};
 use raft::util::entry_approximate_size;
 
@@ -10,7 +11,7 @@ use super::marks::Marks;
 use super::read::stored_entries;
 use super::sizes::LogSizes;
 use super::stubs::Stubs;
-use super::{PeerStorage, PeerStorageOptions, encode_local_state, forget_log, read_required};
+use super::{PeerStorage, PeerStorageOptions, forget_log, local_state_of, read_required};
 use crate::engine::{Durability, Engines, WriteBatch};
 use crate::error::ADVICE;
 use crate::ids::{LogIndex, RegionId, Term};
@@ -68,7 +69,9 @@ impl PeerStorage {
             opened_level: Level(apply_state.level),
             last_index: LogIndex(state.last_index),
             last_term: Term(state.last_term),
-            stored_last_index: LogIndex(state.last_index),
+            staged: Default::default(),
+            in_flight: None,
+            is_installing: false,
             cache: LogCache::default(),
             stubs: Stubs::after(checkpoint.0, apply_state.is_partial),
             share: Default::default(),
@@ -82,7 +85,7 @@ impl PeerStorage {
             .check()
             .map_err(|violation| Error::corrupt("Raft state", violation))?;
         storage.read_tail()?;
-        forget_log(&storage.engines, region_id, storage.truncated_index);
+        forget_log(&*storage.engines.raft, region_id, storage.truncated_index);
         Ok(storage)
     }
 
@@ -216,7 +219,7 @@ fn restart_log(
     let mut batch = WriteBatch::new();
     batch.put(
         keys::raft_state(region_id),
-        encode_local_state(&hard_state, checkpoint, checkpoint, Marks::of(state)),
+        local_state_of(&hard_state, checkpoint, checkpoint, Marks::of(state)).encode_to_vec(),
     );
     engines.raft.write(batch, Durability::Synced)?;
     local_state(engines, region_id)

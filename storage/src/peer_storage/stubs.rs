@@ -10,7 +10,6 @@ use bytes::Bytes;
 use raft::eraftpb::Entry;
 
 use super::{PeerStorage, entry};
-use crate::engine::{Durability, WriteBatch};
 use crate::ids::{LogIndex, Term};
 use crate::{Result, keys};
 
@@ -120,20 +119,14 @@ impl PeerStorage {
 
     /// Stores whole entries from now on, and in place of the stubs whose data is in the cache.
     pub fn store_data(&mut self) -> Result<()> {
-        let Some(from) = self.stubs.omitted_from else {
+        let Some(from) = self.stubs.omitted_from.take() else {
             return Ok(());
         };
-        let mut batch = WriteBatch::new();
         for entry in self.cache.from(from) {
-            batch.put(
-                keys::log_entry(self.region_id, LogIndex(entry.index)),
-                entry::encode(entry)?,
-            );
+            let key = keys::log_entry(self.region_id, LogIndex(entry.index));
+            self.staged.batch.put(key, entry::encode(entry)?);
+            self.staged.replaces_stubs = true;
         }
-        // If this fails, memory must not grow for ever.
-        self.stubs.needed_after = LogIndex(u64::MAX);
-        self.engines.raft.write(batch, Durability::Buffered)?;
-        self.stubs.omitted_from = None;
         Ok(())
     }
 
@@ -150,6 +143,9 @@ impl PeerStorage {
     /// Drops applied entries from the cache while it is too large, unless it has the only copy for a member.
     pub(super) fn shrink_cache(&mut self) {
         let limit_bytes = self.part_of(self.options.log_cache_bytes as u64) as usize;
+        if self.is_replacing_stubs() {
+            return;
+        }
         let stubs = &mut self.stubs;
         let Some(from) = stubs.omitted_from else {
             return self.cache.shrink(self.applied_index, limit_bytes);

@@ -788,6 +788,9 @@ pub struct RaftMessage {
     /// the sender's
     #[prost(message, optional, tag = "53")]
     pub identity: ::core::option::Option<super::store::ClusterIdentity>,
+    /// in heartbeat responses: how long the oldest committed entry has waited to be applied
+    #[prost(uint64, tag = "54")]
+    pub apply_lag_ms: u64,
 }
 /// A snapshot on its way from `sender`. 0 seconds left: not known.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -37,7 +37,8 @@ fn saved_state_survives_a_power_cut() {
         store_id: 2,
         birth: 9,
     });
-    storage.save_bootstrap_state(state.clone()).unwrap();
+    storage.save_bootstrap_state(state.clone());
+    super::node::flush(&mut storage);
     drop(storage);
     disk.power_cut(None);
     let storage = disk.open().unwrap();

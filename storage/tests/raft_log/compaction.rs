@@ -22,6 +22,7 @@ fn entries_before_the_checkpoint_are_discarded() {
     node.put("tail", "value");
     let before = node.store().log_bytes();
     node.store_mut().compact(LogIndex(10)).unwrap();
+    node.flush().unwrap();
     assert_eq!(node.store().first_index(), LogIndex(11));
     assert_eq!(node.disk.stored_indexes(), [11]);
     let is_gone = |index| is_truncated(&*node.disk.raft, FIRST_REGION, LogIndex(index)).unwrap();
@@ -70,7 +71,8 @@ fn the_truncated_index_is_durable_before_an_entry_disappears() {
     node.checkpoint();
     node.disk.raft.fail_next_sync();
     let to = node.store().checkpoint_index();
-    assert!(node.store_mut().compact(to).is_err());
+    node.store_mut().compact(to).unwrap();
+    assert!(node.flush().is_err());
     assert_eq!(node.disk.stored_indexes(), [1, 2, 3, 4]);
     assert_eq!(Node::start(node.power_cut(None)).log().len(), 4);
 }
@@ -91,7 +93,10 @@ fn compact_before_retry(mut node: Node) -> Node {
     node.disk.raft.set_full(true);
     assert!(matches!(node.save(&mut ready), Err(storage::Error::Full)));
     node.disk.raft.set_full(false);
-    node.compact();
+    let to = node.store().checkpoint_index();
+    node.store_mut().compact(to).unwrap();
+    node.disk.raft.refuse_next_write();
+    assert!(matches!(node.flush(), Err(storage::Error::Full)));
     Node::start(node.power_cut(None))
 }
 

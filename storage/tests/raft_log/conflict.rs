@@ -112,10 +112,7 @@ fn committed_entries_are_never_overwritten() {
         term: 2,
         ..Entry::default()
     };
-    drop(
-        node.store_mut()
-            .append(&[entry], &mut storage::engine::WriteBatch::new()),
-    );
+    drop(node.store_mut().append(&[entry]));
 }
 
 #[test]
@@ -127,10 +124,7 @@ fn a_gap_is_never_appended() {
         term: 1,
         ..Entry::default()
     };
-    drop(
-        node.store_mut()
-            .append(&[entry], &mut storage::engine::WriteBatch::new()),
-    );
+    drop(node.store_mut().append(&[entry]));
 }
 
 #[test]

@@ -129,7 +129,8 @@ fn an_initial_member_that_never_took_part_changes_its_cluster_and_forgets_no_bir
     let mut store = disk.open().unwrap();
     let mut state = store.bootstrap_state().clone();
     state.births.push(birth(1, 9));
-    store.save_bootstrap_state(state).unwrap();
+    store.save_bootstrap_state(state);
+    super::node::flush(&mut store);
     drop(store);
     let held = holding(&disk.engines(), FIRST_REGION).unwrap();
     assert_eq!(

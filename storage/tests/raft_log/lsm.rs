@@ -11,7 +11,7 @@ use storage::ids::{FIRST_REGION, LogIndex};
 use storage::peer_storage::{PeerStorage, PeerStorageOptions};
 use tempfile::TempDir;
 
-use super::node::{ident, log, region, write_checkpoint};
+use super::node::{flush, ident, log, region, write_checkpoint};
 
 fn engines(dir: &Path) -> Engines {
     let open = |name, options| Arc::new(LsmEngine::open(&dir.join(name), options).unwrap());
@@ -45,7 +45,8 @@ fn start(engines: &Engines, dir: &Path) -> RawNode<PeerStorage> {
 fn work(node: &mut RawNode<PeerStorage>) {
     while node.has_ready() {
         let mut ready = node.ready();
-        node.mut_store().save_ready_state(&mut ready).unwrap();
+        node.mut_store().save_ready_state(&ready).unwrap();
+        flush(node.mut_store());
         let committed = ready
             .take_committed_entries()
             .last()
@@ -84,6 +85,7 @@ fn the_log_is_the_same_after_reopening() {
         );
         node.mut_store().checkpointed(LogIndex(20));
         node.mut_store().compact(LogIndex(15)).unwrap();
+        flush(node.mut_store());
         assert!(node.store().cache_bytes() <= 500);
         log(node.store())
     };

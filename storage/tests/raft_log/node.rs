@@ -15,7 +15,7 @@ use storage::ids::{FIRST_REGION, LogIndex, SLOT_COUNT};
 use storage::keys;
 use storage::peer_storage::bootstrap::STORE_FORMAT;
 use storage::peer_storage::marks::Boot;
-use storage::peer_storage::{PeerStorage, PeerStorageOptions};
+use storage::peer_storage::{LogWrite, PeerStorage, PeerStorageOptions};
 use storage::proto::store::{Peer, RaftApplyState, Region, RegionLocalState, StoreIdent};
 use tempfile::TempDir;
 
@@ -135,6 +135,8 @@ pub(crate) struct Node {
     pub(crate) raw: RawNode<PeerStorage>,
     pub(crate) model: Model,
     pub(crate) installed: Vec<LogIndex>,
+    /// The writes that the disk had no room for.
+    refused: Vec<LogWrite>,
     pub(crate) applied: u64,
     applied_term: u64,
 }
@@ -161,6 +163,7 @@ impl Node {
             raw,
             model,
             installed: Vec::new(),
+            refused: Vec::new(),
             applied: state.applied_index,
             applied_term: state.applied_term,
         }
@@ -206,7 +209,11 @@ impl Node {
         Ok(messages)
     }
 
+    /// Saves a Ready. If the disk has refused its write, only retries that.
     pub(crate) fn save(&mut self, ready: &mut Ready) -> Result<()> {
+        if !self.refused.is_empty() {
+            return self.flush();
+        }
         let saved = self.store_mut().save_ready_state(ready)?;
         if let Some(index) = saved.snapshot {
             let (model, state) = load(self.disk.kv.as_ref());
@@ -214,6 +221,18 @@ impl Node {
             (self.model, self.applied, self.applied_term) =
                 (model, state.applied_index, state.applied_term);
             self.installed.push(index);
+        }
+        self.flush()
+    }
+
+    /// Commits the staged changes, after the writes that the disk has refused.
+    pub(crate) fn flush(&mut self) -> Result<()> {
+        let staged = self.store_mut().take_write();
+        self.refused.extend(staged);
+        if !self.refused.is_empty() {
+            LogWrite::commit_all(&self.refused, &*self.disk.raft)?;
+            self.refused.clear();
+            self.store_mut().on_written();
         }
         Ok(())
     }
@@ -267,6 +286,7 @@ impl Node {
     pub(crate) fn compact(&mut self) {
         let to = self.store().checkpoint_index();
         self.store_mut().compact(to).unwrap();
+        self.flush().unwrap();
     }
 
     pub(crate) fn kill(self) -> Disk {
@@ -356,4 +376,12 @@ pub(crate) fn load(kv: &dyn Engine) -> (Model, RaftApplyState) {
         "system records travel with data"
     );
     (model, state)
+}
+
+/// Commits the staged changes of a storage whose disk works.
+pub(crate) fn flush(storage: &mut PeerStorage) {
+    if let Some(write) = storage.take_write() {
+        LogWrite::commit_all(&[write], &*storage.engines().raft).unwrap();
+        storage.on_written();
+    }
 }

@@ -48,11 +48,11 @@ fn an_entry_is_readable_before_its_batch_is_written_and_without_the_engine() {
             ..Default::default()
         })
         .collect();
-    let mut batch = WriteBatch::new();
-    store.append(&entries, &mut batch).unwrap();
+    store.append(&entries).unwrap();
     assert!(disk.stored_indexes().is_empty());
     assert_eq!(log(&store).len(), 3);
-    assert_eq!(batch.len(), 3);
+    super::node::flush(&mut store);
+    assert_eq!(disk.stored_indexes(), [1, 2, 3]);
 }
 
 #[test]
@@ -73,7 +73,8 @@ fn a_commit_index_alone_is_not_written() {
         "the kv engine waits for a checkpoint"
     );
     assert_eq!(node.store().commit_index(), LogIndex(2));
-    node.store_mut().close().unwrap();
+    node.store_mut().close();
+    node.flush().unwrap();
     assert_eq!(node.kill().open().unwrap().commit_index(), LogIndex(2));
 }
 
@@ -128,7 +129,8 @@ fn nothing_is_missing_after_a_clean_shutdown() {
     let mut node = Node::start(disk);
     node.campaign();
     node.put("key", "value");
-    node.store_mut().close().unwrap();
+    node.store_mut().close();
+    node.flush().unwrap();
     let mut node = Node::start(node.power_cut(None));
     assert_eq!(node.store().forgotten_term(), None);
     assert_eq!(node.log().len(), 2);

@@ -286,12 +286,10 @@ fn a_full_disk_between_a_snapshot_and_the_entries_of_its_ready_can_be_waited_out
         ..Message::default()
     };
     node.raw.step(append).unwrap();
-    let (mut ready, applied) = (node.raw.ready(), node.store().applied_index());
+    let mut ready = node.raw.ready();
     node.disk.raft.fill_after(1);
     assert!(matches!(node.save(&mut ready), Err(storage::Error::Full)));
     assert_eq!(node.store().applied_index(), index);
-    // The apply worker's last report arrives only now.
-    node.store_mut().set_applied(applied);
     node.disk.raft.set_full(false);
     node.save(&mut ready).unwrap();
     assert_eq!(node.installed, [index]);
@@ -303,7 +301,10 @@ fn compaction_during_an_unfinished_installation_keeps_the_log_reset() {
     let (cluster, mut node, mut ready) = before_installation();
     node.disk.kv.fill_after(1);
     assert!(matches!(node.save(&mut ready), Err(storage::Error::Full)));
-    node.compact();
+    let to = node.store().checkpoint_index();
+    node.store_mut().compact(to).unwrap();
+    node.store_mut().close();
+    node.flush().unwrap();
     let index = cluster.nodes[&1].store().truncated_index();
     let is_truncated = storage::peer_storage::read::is_truncated;
     assert!(is_truncated(&*node.disk.raft, FIRST_REGION, index).unwrap());

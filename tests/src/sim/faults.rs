@@ -113,11 +113,6 @@ impl World {
         running.machine.dataset().read().level()
     }
 
-    /// From now on every disk operation of this node takes `ms`. Nothing really waits: only the measured time changes.
-    pub fn slow_disk(&mut self, store: u64, ms: u64) {
-        self.node(store).disk_ns = ms * 1_000_000;
-    }
-
     /// Stalls this node's apply worker for `ms`. Its Peer keeps running.
     pub fn stall_apply(&mut self, store: u64, ms: u64) {
         self.node(store).applies_from_ns = self.time_ns + ms * 1_000_000;

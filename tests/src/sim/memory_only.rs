@@ -154,15 +154,13 @@ impl World {
 
     fn finish_stop(&mut self, store: StoreId) {
         self.checkpoint(store.get());
-        match self
-            .node(store.get())
-            .running
-            .as_mut()
-            .map(|it| it.peer.close())
-        {
-            Some(Ok(())) => self.kill(store.get()),
-            Some(Err(error)) => self.power_fails(store, &error),
-            None => {}
+        let Some(running) = self.node(store.get()).running.as_mut() else {
+            return;
+        };
+        running.peer.close();
+        match self.flush_log(store) {
+            Ok(()) => self.kill(store.get()),
+            Err(error) => self.power_fails(store, &error),
         }
     }
 
@@ -185,7 +183,7 @@ impl Running {
         if dataset.is_to_load_more() {
             dataset.load_again();
             dataset.load_next(64)?;
-            dataset.promote(64)?;
+            dataset.promote(64, false)?;
         }
         if let Some(load) = dataset.next_load()? {
             let id = load.id();

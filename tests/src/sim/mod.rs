@@ -23,11 +23,13 @@ mod members;
 
 mod accidents;
 mod accounts;
+mod checks;
 mod client;
 mod clocks;
 mod faults;
 mod follower_reads;
 mod forward;
+mod log_writes;
 mod memory_only;
 mod network;
 mod node;

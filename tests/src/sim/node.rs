@@ -1,7 +1,7 @@
 //! One node of the simulated world: its disk, its clock, and its running process.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -34,6 +34,7 @@ use storage::snapshot::SnapshotSource;
 
 use super::accidents::DiskImage;
 use super::client::Outcome;
+use super::log_writes::SimLogWriter;
 use super::power::End;
 use super::sabotage::{Disk, Fuse, Sabotage, is_record_of_key};
 use super::world::TICK_MS;
@@ -142,11 +143,7 @@ pub(super) struct Running {
 
 impl Running {
     /// Returns the Peer, and a collector for its output.
-    pub(super) fn collect(
-        &mut self,
-        disk_ns: u64,
-        sabotage: Sabotage,
-    ) -> (&mut Peer, Collected<'_>) {
+    pub(super) fn collect(&mut self, sabotage: Sabotage) -> (&mut Peer, Collected<'_>) {
         let collected = Collected {
             messages: Vec::new(),
             snapshots: Vec::new(),
@@ -156,8 +153,6 @@ impl Running {
             machine: &self.machine,
             kv: &self.kv,
             applied: Vec::new(),
-            clock_ns: Cell::new(0),
-            disk_ns,
             sabotage,
         };
         (&mut self.peer, collected)
@@ -227,8 +222,10 @@ pub(super) struct Node {
     pub(super) upgrade_hold: UpgradeHold,
     /// The directive `memory-only`.
     pub(super) memory_only: bool,
-    /// The duration of a disk operation.
-    pub(super) disk_ns: u64,
+    pub(super) log: SimLogWriter,
+    /// The duration of a write of the log. If the range is empty, a write ends within the event that causes it.
+    pub(super) write_ns: Range<u64>,
+    pub(super) disk_hangs_until_ns: u64,
     /// A test has made its data diverge, so the node is allowed to stop.
     pub(super) is_wrong: bool,
     /// The node has lost its disk once, and must be replaced.
@@ -276,7 +273,9 @@ impl Node {
             executes: level::NEWEST,
             upgrade_hold: UpgradeHold::default(),
             memory_only: false,
-            disk_ns: 100_000,
+            log: SimLogWriter::default(),
+            write_ns: 0..0,
+            disk_hangs_until_ns: 0,
             is_wrong: false,
             is_lost: false,
             is_foreign: false,
@@ -452,6 +451,7 @@ impl Node {
     pub(super) fn end(&mut self, end: &End, rng: &mut ChaCha8Rng) {
         self.lost_tail = self.may_lack_tail();
         self.running = None;
+        (self.log, self.disk_hangs_until_ns) = Default::default();
         self.fuse.clear();
         self.paused_until_ns = 0;
         for engine in self.kv.values_mut().chain([&mut self.raft]) {
@@ -562,10 +562,6 @@ pub(super) struct Collected<'a> {
     pub(super) machine: &'a Machine,
     pub(super) kv: &'a Arc<MemoryEngine>,
     pub(super) applied: Vec<AppliedEntry>,
-    /// A clock for measuring durations. Only differences between readings have a meaning.
-    pub(super) clock_ns: Cell<u64>,
-    /// The duration of every disk operation.
-    pub(super) disk_ns: u64,
     pub(super) sabotage: Sabotage,
 }
 
@@ -584,11 +580,6 @@ impl Outbox for Collected<'_> {
 
     fn apply(&mut self, task: ApplyTask) {
         self.tasks.push_back(task);
-    }
-
-    fn clock_ns(&self) -> u64 {
-        self.clock_ns.set(self.clock_ns.get() + self.disk_ns);
-        self.clock_ns.get()
     }
 
     fn quiesce(&mut self) {

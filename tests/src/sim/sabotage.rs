@@ -24,6 +24,8 @@ pub enum Sabotage {
     SkipFsync,
     /// The Raft log is synced only by the next write, after the acknowledgement was sent.
     AcknowledgeBeforeFsync,
+    /// A Peer learns that its write is persisted as soon as the log writer has taken it.
+    AcknowledgeBeforeWrite,
     /// A node does not notice that a power cut may have cost its log's tail.
     IgnorePowerCuts,
     /// Votes are not written.

@@ -112,6 +112,7 @@ fn run_with(options: Options) -> Summary {
         stores,
         faults: NetworkFaults::LOSSY,
         log_retention_bytes,
+        has_late_writes: seed % 13 < 7,
         // Some worlds begin with the first release, and each node that starts again is upgraded.
         executes: if seed % 3 == 2 && options.executes == level::NEWEST {
             level::FIRST
@@ -215,6 +216,10 @@ fn trouble(world: &mut World) {
         }
         // A firewall refuses a connection although the process runs.
         40..43 => world.refuse(store, other),
+        76..78 if world.options.has_late_writes => {
+            let ms = world.rng.random_range(10..2_500);
+            world.hang_disk(store, ms);
+        }
         54..76 if world.options.memory_only => trouble_memory(world, store),
         50..54 if world.options.pauses_stop_clocks => {
             if let Some(leader) = world.leader() {

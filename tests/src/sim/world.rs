@@ -19,9 +19,7 @@ use super::client::{Client, History, Outcome, key_name, request};
 use super::forward::{Answers, Forwarded, Respond, Routed, Wake};
 use super::memory_only::{break_message, break_task};
 use super::network::{Network, NetworkFaults};
-use super::node::{
-    AppliedEntry, Collected, Node, Outcomes, Running, draw_anew, entries_of, lose_command,
-};
+use super::node::{Collected, Node, Outcomes, Running, draw_anew, entries_of, lose_command};
 use super::sabotage::Sabotage;
 use super::snapshots::Transfer;
 use super::trace;
@@ -55,6 +53,8 @@ pub struct Options {
     pub memory_only: bool,
     /// Machines may lose power. Otherwise the swarm only kills processes.
     pub loses_power: bool,
+    /// Writes of the log take up to 20 ms, and the swarm lets disks hang.
+    pub has_late_writes: bool,
     /// The swarm rolls disks back and starts second clusters, instead of changing members.
     pub has_accidents: bool,
     /// The broken rule.
@@ -75,6 +75,7 @@ impl Options {
             pauses_stop_clocks: false,
             memory_only: false,
             loses_power: true,
+            has_late_writes: false,
             has_accidents: false,
             sabotage: Sabotage::None,
         }
@@ -86,6 +87,9 @@ pub(super) enum SimEvent {
     Tick,
     /// The store thread resumes a stalled tick, with the time that it read before the stall.
     StalledTick(Now),
+    /// The log writer's commit reaches the disk, and is reported after this many nanoseconds.
+    Write(u64),
+    Written,
     Sync,
     Apply,
     Checkpoint,
@@ -185,6 +189,7 @@ impl World {
         };
         for store in members {
             world.node(store.get()).executes = options.executes;
+            world.node(store.get()).write_ns = 0..u64::from(options.has_late_writes) * 20_000_000;
             world.set_memory_only(store.get(), options.memory_only);
             world.restart(store.get());
         }
@@ -399,6 +404,7 @@ impl World {
         for store in self.stores() {
             self.node(store).fuse.clear();
             self.node(store).paused_until_ns = 0;
+            self.node(store).disk_hangs_until_ns = 0;
             self.cancel_stop(store);
             if !self.is_up(store) && self.refusal(store).is_none() {
                 self.restart(store);
@@ -533,6 +539,8 @@ impl World {
                     running.peer.report_gone(gone);
                 }
             }
+            SimEvent::Write(report_ns) => self.on_write(store, report_ns),
+            SimEvent::Written => self.report_write(store),
             SimEvent::Sync => self.sync_log(store),
             SimEvent::Apply => self.apply_one(store),
             SimEvent::Checkpoint => self.finish_checkpoint(store),
@@ -549,7 +557,9 @@ impl World {
 
     fn tick(&mut self, store: StoreId, now: Now) {
         let arriving = self.arriving_at(store);
-        if let Some(running) = self.node(store.get()).running.as_mut() {
+        let node = self.node(store.get());
+        if let Some(running) = node.running.as_mut() {
+            running.peer.note_disk_wait(node.log.writer.tick(TICK_MS));
             running.peer.note_arriving(arriving);
             running.peer.tick(now);
         }
@@ -712,15 +722,25 @@ impl World {
         );
     }
 
-    /// Runs after every event on a node: handles its Ready and sends its messages.
+    /// Runs after every event on a node: handles its Readies, sends its messages, and begins the write of its log.
     pub(super) fn settle(&mut self, store: StoreId) {
+        self.handle_readies(store);
+        while self.begin_write(store) {
+            self.handle_readies(store);
+        }
+    }
+
+    fn handle_readies(&mut self, store: StoreId) {
         let now = self.nodes[&store].now(self.time_ns);
         let node = self.nodes.get_mut(&store).expect("a Store of this world");
         let Some(running) = node.running.as_mut() else {
             return;
         };
         let idle = running.tasks.is_empty();
-        let (peer, mut collected) = running.collect(node.disk_ns, self.options.sabotage);
+        let (peer, mut collected) = running.collect(self.options.sabotage);
+        if let Some(outcome) = node.log.outcome.take() {
+            peer.on_persisted(outcome, now, &mut collected);
+        }
         peer.flush_reads();
         let result = loop {
             match peer.handle_raft_ready(now, &mut collected) {
@@ -801,64 +821,6 @@ impl World {
                 self.history.settle(id, outcome, self.time_ns);
             }
         }
-    }
-
-    // Checkers.
-
-    /// Panics unless every replica applies the same entry at each index, every time.
-    fn assert_one_history(&mut self, store: StoreId, entries: Vec<AppliedEntry>) {
-        if self.nodes[&store].is_foreign {
-            return;
-        }
-        for AppliedEntry { index, term, data } in entries {
-            let (known_term, known) = self
-                .committed
-                .entry(index)
-                .or_insert_with(|| (term, data.clone()));
-            assert!(
-                *known_term == term
-                    && data.is_none_or(|data| *known.get_or_insert(data.clone()) == data),
-                "seed {}: index {index} was committed in term {known_term} and, with another entry, in term {term}",
-                self.options.seed
-            );
-        }
-    }
-
-    /// A read under a lease must see all that this node has applied. Faults that break leases are left for the history check to find.
-    fn assert_not_ahead_of_lease(&self, store: StoreId) {
-        let (applied, seed) = (self.applied(store.get()), self.options.seed);
-        let is_honest = self.options.sabotage == Sabotage::None && !self.options.pauses_stop_clocks;
-        let is_honest = is_honest && self.nodes.values().all(|node| !node.is_foreign);
-        for other in self.nodes.keys().map(|it| it.get()).filter(|_| is_honest) {
-            assert!(
-                self.applied(other) >= applied || !self.has_lease(other),
-                "seed {seed}: {store} has executed entry {applied} before {other}, which holds a lease"
-            );
-        }
-    }
-
-    fn assert_equal_digests(&self) {
-        let digests: Vec<_> = self
-            .member_nodes()
-            .into_iter()
-            .filter_map(|node| {
-                let running = node.running.as_ref()?;
-                let dataset = running.machine.dataset().read();
-                Some((
-                    node.store,
-                    dataset.digest().expect("a digest"),
-                    dataset.apply_state().reset_ms,
-                ))
-            })
-            .collect();
-        let equal = digests
-            .windows(2)
-            .all(|pair| (pair[0].1, pair[0].2) == (pair[1].1, pair[1].2));
-        assert!(
-            equal,
-            "seed {}: replicas differ: {digests:?}",
-            self.options.seed
-        );
     }
 }
 

@@ -1,6 +1,8 @@
-/* A disk that obeys: preloaded into a server, it looks into the directory DISK_FAULTS before everything that is made durable.
+/* A disk that obeys: preloaded into a server, it looks into the directory DISK_FAULTS before everything that is made durable,
+ * and before each read at an offset.
  *
  *   stall   while this file is there, it waits
+ *   stall-reads   the same for reads of tables
  *   slow    it takes 150 ms longer
  *   fail    it fails with EIO
  *   fail-journals   it does so for the journals of the engines only
@@ -41,6 +43,13 @@ static int obey(int fd)
         return -1;
     }
     return 0;
+}
+
+ssize_t pread64(int fd, void *buffer, size_t count, off64_t offset)
+{
+    while (asked_for("stall-reads"))
+        usleep(2000);
+    return syscall(SYS_pread64, fd, buffer, count, offset);
 }
 
 int fsync(int fd)

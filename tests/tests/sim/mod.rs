@@ -19,5 +19,6 @@ mod power;
 mod sabotage;
 mod scenarios;
 mod sharding;
+mod slow_disks;
 mod swarm;
 mod transactions;

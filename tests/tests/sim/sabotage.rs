@@ -107,6 +107,11 @@ fn acknowledgements_before_the_fsync_are_noticed() {
 }
 
 #[test]
+fn acknowledgements_before_the_end_of_a_late_write_are_noticed() {
+    assert_swarm_notices(Sabotage::AcknowledgeBeforeWrite, COMMITTED_TWICE);
+}
+
+#[test]
 fn a_log_compacted_beyond_the_durable_checkpoint_is_noticed() {
     assert_swarm_notices(Sabotage::CompactBeyondCheckpoint, TRUNCATED_TOO_FAR);
 }

@@ -23,6 +23,7 @@ pub fn abort_on_panic(settings: &Settings, commit: &'static str) {
             eprintln!("{text}");
         }
         tracing::error!("{text}");
+        os::logging::flush();
         std::process::abort();
     }));
 }

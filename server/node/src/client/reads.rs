@@ -9,7 +9,7 @@ use base::session::ReplyMode;
 use base::stats::BatchKind;
 use keyspace::dataset::WARM_KEYS;
 use resp::Writer;
-use state_machine::{Caller, Ran, Reach};
+use state_machine::{Caller, KeyReader, Ran, Reach};
 
 use super::dispatch::{Passed, Row};
 use super::runner::{FLUSH_BYTES, PipelineRunner};
@@ -53,10 +53,17 @@ impl<'c> PipelineRunner<'c> {
         };
         if region.may_be_cold() && region.has_slow_disk() && proof.holds(region) {
             self.add_reads(&mut reads, at);
-            let calls = reads.iter().map(Passed::call);
-            let cold = prefetch::keys(region.machine(), self.session.db, calls);
+            let db = self.session.db;
+            let name_keys = |keys: &mut KeyReader<'_>| {
+                reads
+                    .iter()
+                    .for_each(|read| keys.read_call(db, read.call()));
+            };
+            let prefetched = Box::pin(prefetch::run(region, name_keys)).await;
             reads.truncate(1);
-            Box::pin(prefetch::run(region, cold)).await;
+            if prefetched.is_err() {
+                return self.run_batch(at, &reads).await;
+            }
         }
         let is_long_probe = self.begins_long_probe(&reads[0], at);
         let (answered, obstacle) = self.read_at_once(region, proof, &mut reads, at);

@@ -205,7 +205,7 @@ fn state(shared: &Shared) -> Report {
                 keys: data.as_ref().map(|it| it.keys.iter().sum()),
                 memory_bytes: data.map(|it| it.memory_bytes),
                 disk_bytes: if region.is_placed() {
-                    region.disk_bytes().0
+                    region.data_disk_bytes()
                 } else {
                     0
                 },

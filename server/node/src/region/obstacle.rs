@@ -284,11 +284,13 @@ impl<'b, R: Replica> BatchRun<'b, R> {
             Obstacle::Elsewhere => return Err(Error::Elsewhere),
             Obstacle::NoLease => self.pass_barrier().await?,
             Obstacle::Hold => until_released(replica, request).await?,
-            Obstacle::ColdKeys if self.goal == Goal::Propose => {
-                loading::load_for_write(replica, request).await?
-            }
             Obstacle::ColdKeys => {
-                prefetch::run(replica, prefetch::keys_of(replica.machine(), request)).await
+                if replica.has_slow_disk() {
+                    prefetch::run(replica, |keys| keys.read_request(request)).await?;
+                }
+                if self.goal == Goal::Propose {
+                    loading::load_for_write(replica, request).await?;
+                }
             }
             Obstacle::ColdCollection(key) => self.loads.load(replica, *key).await,
             Obstacle::FullLink => self.link.expect("it was full").until_free().await,

@@ -1,46 +1,52 @@
-//! Reads the records of cold keys on another thread, before their commands run.
+//! Reads the records of cold keys on other threads, before their commands run: see [`ReadAhead`].
 //!
 //! A read that waits for the device would stop all clients of its I/O thread. It would also hold the shared lock, so a waiting writer would
-//! stop all other readers. After a prefetch, the command finds its record in a cache. The elements of large collections are not prefetched.
+//! stop all other readers. After a prefetch, the command finds its records in a cache.
 
-use keyspace::dataset::ColdKeys;
-use state_machine::{Call, Machine, framing};
-use storage::ids::DbIndex;
-use storage::proto::command::Request;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use raftstore::{Error, Result};
+use state_machine::{DiskRead, KeyReader, PARALLEL_READS, ReadAhead};
 
 use super::replica::Replica;
 
-/// The most threads that prefetch for one Region. Further clients wait for one.
-pub(super) const AT_ONCE: usize = 16;
+/// How often a waiting prefetch checks whether the disk hangs.
+const HANG_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The keys of these commands that are only on disk.
-pub(crate) fn keys<'a>(
-    machine: &Machine,
-    db: DbIndex,
-    calls: impl Iterator<Item = Call<'a>>,
-) -> ColdKeys {
-    let dataset = machine.dataset().read();
-    let mut cold = dataset.cold_keys();
-    for call in calls {
-        for key in call.keys() {
-            dataset.add_cold_key(&mut cold, db, key, None);
+/// Reads the records of the keys that `name_keys` names into the caches. Fails if the disk hangs and this node no longer leads: the
+/// commands must then go to the leader.
+pub(crate) async fn run(
+    replica: &impl Replica,
+    name_keys: impl Fn(&mut KeyReader<'_>),
+) -> Result<()> {
+    let mut read_ahead = ReadAhead::default();
+    loop {
+        let reads = read_ahead.next_round(replica.machine(), &name_keys);
+        if reads.is_empty() {
+            return Ok(());
+        }
+        tokio::select! {
+            biased;
+            () = until_deposed_by_hang(replica) => return Err(Error::NotLeader { leader: None }),
+            () = fetch(replica, reads) => {}
         }
     }
-    cold
 }
 
-/// The keys of a request that are only on disk.
-pub(super) fn keys_of(machine: &Machine, request: &Request) -> ColdKeys {
-    let commands: Vec<_> = framing::iter(&request.commands).flatten().collect();
-    let calls = commands.iter().filter_map(|args| Call::find(args));
-    keys(machine, DbIndex(request.db as u8), calls)
-}
-
-/// Reads the records of these keys into the caches.
-pub(crate) async fn run(replica: &impl Replica, cold: ColdKeys) {
-    if cold.count() > 0 {
+async fn fetch(replica: &impl Replica, reads: Vec<DiskRead>) {
+    // Each read takes its own turn, so a long MGET does not starve other clients.
+    let run = |read: DiskRead| async move {
         let _turn = replica.turns().prefetches.acquire().await;
-        // After an error, the command meets the same error.
-        let _ = replica.on_thread(move |_| cold.may_need_loading()).await;
+        replica.on_thread(move |_| read.run()).await;
+    };
+    stream::iter(reads)
+        .for_each_concurrent(PARALLEL_READS, run)
+        .await;
+}
+
+async fn until_deposed_by_hang(replica: &impl Replica) {
+    while replica.has_leader_duties() || !replica.has_hung_disk() {
+        replica.sleep(HANG_POLL_INTERVAL).await;
     }
 }

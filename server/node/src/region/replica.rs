@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use keyspace::types::Limits;
 use raftstore::Result;
-use state_machine::Machine;
+use state_machine::{Machine, PARALLEL_READS};
 use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::sync::{Mutex, Semaphore};
 
 use super::batch::BatchProperties;
 use super::indexing::reservation::IndexReservation;
 use super::obstacle::Obstacle;
-use super::{CommandReader, OnDisk, Region, long_reads, long_writes, prefetch, searches};
+use super::{CommandReader, OnDisk, Region, long_reads, long_writes, searches};
 
 /// Bounds the slow work that runs at once in one replica. Further clients wait for their turn.
 pub struct Turns {
@@ -31,7 +31,7 @@ impl Default for Turns {
     fn default() -> Self {
         Self {
             load: Mutex::default(),
-            prefetches: Semaphore::new(prefetch::AT_ONCE),
+            prefetches: Semaphore::new(PARALLEL_READS),
             long_reads: Arc::new(Semaphore::new(long_reads::AT_ONCE)),
             reply_memory: Mutex::default(),
             searches: Arc::new(Semaphore::new(searches::AT_ONCE)),
@@ -52,6 +52,10 @@ pub trait Replica: Sized + 'static {
     fn has_leader_duties(&self) -> bool;
     /// Whether reads of the disk [have been slow](base::stats::DiskReads).
     fn has_slow_disk(&self) -> bool;
+    /// Whether a read or write of the disk does not return.
+    fn has_hung_disk(&self) -> bool {
+        false
+    }
     /// The limits that an entry would carry now.
     fn limits(&self) -> Limits;
     /// How long a write has to wait for the outgoing move.
@@ -111,6 +115,10 @@ impl Replica for Arc<Region> {
 
     fn has_slow_disk(&self) -> bool {
         self.store.stats.disk_reads.are_slow()
+    }
+
+    fn has_hung_disk(&self) -> bool {
+        self.router.disk_hang_ms() > 0
     }
 
     fn limits(&self) -> Limits {

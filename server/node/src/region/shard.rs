@@ -90,7 +90,7 @@ impl Region {
     pub fn fitting(&self, slots: &Slots, bytes: u64) -> usize {
         let dataset = self.memory();
         let on_disk = if dataset.has_cold_keys() {
-            self.disk_bytes().0
+            self.data_disk_bytes()
         } else {
             0
         };
@@ -123,7 +123,7 @@ impl Region {
             }
         }
         let keys_in = |range| self.memory().count_keys_in(&[range]);
-        let key_bytes = self.disk_bytes().0 / keys_in(SlotRange::ALL).max(1);
+        let key_bytes = self.data_disk_bytes() / keys_in(SlotRange::ALL).max(1);
         let with_cold = |(slot, size): (Slot, Resident)| {
             let cold = keys_in(SlotRange::of(slot)).saturating_sub(size.keys);
             (u32::from(slot.get()), size.bytes + cold * key_bytes)

@@ -150,9 +150,14 @@ impl Region {
         (self.machine.waits().len(), self.machine.waits().keys())
     }
 
-    /// The bytes on disk of the data, and of the log.
-    pub fn disk_bytes(&self) -> (u64, u64) {
-        (self.engines.kv.disk_bytes(), self.engines.raft.disk_bytes())
+    /// The bytes on disk of the data.
+    pub fn data_disk_bytes(&self) -> u64 {
+        self.engines.kv.disk_bytes()
+    }
+
+    /// The bytes on disk of the logs, which all Regions of the node share.
+    pub fn log_disk_bytes(&self) -> u64 {
+        self.engines.raft.disk_bytes()
     }
 
     /// Unix time in milliseconds of the last checkpoint; of the node's start before the first one.

@@ -115,6 +115,12 @@ impl Regions {
             || self.store.transport().is_some_and(|it| it.is_expelled())
     }
 
+    /// For how long a read or write of this node's disk has been hanging; 0 if none is.
+    pub fn disk_hang_ms(&self) -> u64 {
+        let hangs_ms = self.each().into_iter().map(|it| it.status().disk_hang_ms);
+        hangs_ms.max().unwrap_or(0)
+    }
+
     /// Runs a batch of a client's commands, on whichever nodes lead their Regions.
     pub async fn run(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
         if !self.is_sharded()

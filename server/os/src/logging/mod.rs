@@ -2,11 +2,13 @@
 //!
 //! `loglevel` keeps Redis's names: warning is tracing's WARN and above, notice INFO, verbose DEBUG, debug TRACE.
 
+mod queue;
 mod recurring;
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, IsTerminal as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use tracing_subscriber::filter::LevelFilter;
@@ -15,7 +17,11 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::{Layer as _, Registry, reload};
 
+use queue::LineQueue;
 pub use recurring::Recurring;
+
+/// How long an ending process waits for a blocked output.
+const FLUSH_LIMIT: Duration = Duration::from_secs(1);
 
 /// The least important message that is logged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,9 +57,10 @@ impl LevelSwitch {
 pub fn start(level: LogLevel, logfile: &str) -> Result<LevelSwitch, String> {
     let output = LogOutput::open(logfile)?;
     let colours = logfile.is_empty() && io::stdout().is_terminal();
-    let (subscriber, handle) = subscriber(level, colours, output.clone());
+    let lines = output.queued()?;
+    let (subscriber, handle) = subscriber(level, colours, lines.clone());
     tracing::subscriber::set_global_default(subscriber).map_err(|error| error.to_string())?;
-    OUTPUT.get_or_init(|| output);
+    OUTPUT.get_or_init(|| (output, lines));
     Ok(LevelSwitch(handle))
 }
 
@@ -88,12 +95,24 @@ pub fn printable(text: &str) -> String {
 }
 
 /// Where the process logs to.
-static OUTPUT: OnceLock<LogOutput> = OnceLock::new();
+static OUTPUT: OnceLock<(LogOutput, QueuedLines)> = OnceLock::new();
+
+/// Waits briefly until all lines are written. Call it before the process ends.
+pub fn flush() {
+    if let Some((_, QueuedLines(queue))) = OUTPUT.get() {
+        queue.flush(FLUSH_LIMIT);
+    }
+}
+
+/// The number of lines that were dropped, because the output was blocked.
+pub fn dropped_lines() -> u64 {
+    OUTPUT.get().map_or(0, |(_, lines)| lines.0.dropped())
+}
 
 /// Reopens `logfile`, which log rotation may have renamed. After an error the old file stays in use.
 pub fn reopen(logfile: &str) -> Result<(), String> {
     match OUTPUT.get() {
-        Some(LogOutput::File(current)) => {
+        Some((LogOutput::File(current), _)) => {
             current.store(Arc::new(open(logfile)?));
             Ok(())
         }
@@ -154,6 +173,21 @@ impl LogOutput {
         }
         Ok(Self::File(Arc::new(ArcSwap::from_pointee(open(logfile)?))))
     }
+
+    /// Starts the thread that writes here.
+    fn queued(&self) -> Result<QueuedLines, String> {
+        let output = self.clone();
+        let queue = LineQueue::start(move |line| output.write(line));
+        (queue.map(QueuedLines)).map_err(|error| format!("cannot start the log's thread: {error}"))
+    }
+
+    /// A closed terminal or a full disk loses the line.
+    fn write(&self, line: &[u8]) {
+        let _ = match self {
+            Self::Stdout => io::stdout().write_all(line),
+            Self::File(file) => file.load().as_ref().write_all(line),
+        };
+    }
 }
 
 fn open(logfile: &str) -> Result<File, String> {
@@ -161,30 +195,26 @@ fn open(logfile: &str) -> Result<File, String> {
     file.map_err(|error| format!("logfile {logfile}: {error}"))
 }
 
-impl<'w> MakeWriter<'w> for LogOutput {
-    type Writer = Self;
+/// The writer for `tracing`, which passes each line in one call.
+#[derive(Clone)]
+struct QueuedLines(Arc<LineQueue>);
 
-    fn make_writer(&'w self) -> Self {
-        self.clone()
+impl<'w> MakeWriter<'w> for QueuedLines {
+    type Writer = &'w Self;
+
+    fn make_writer(&'w self) -> &'w Self {
+        self
     }
 }
 
-impl io::Write for LogOutput {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = match self {
-            Self::Stdout => io::stdout().write(bytes),
-            Self::File(file) => file.load().as_ref().write(bytes),
-        };
-        // A closed terminal or a full disk loses the line. An error here would be printed on standard error, which ends the process if that
-        // is closed too.
-        Ok(written.unwrap_or(bytes.len()))
+impl io::Write for &QueuedLines {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.0.push(line);
+        Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        match self {
-            Self::Stdout => io::stdout().flush().or(Ok(())),
-            Self::File(_) => Ok(()),
-        }
+        Ok(())
     }
 }
 
@@ -245,12 +275,11 @@ mod tests {
         let path = dir.path().join("log");
         std::fs::write(&path, "before\n").expect("written");
         let logfile = path.to_str().expect("UTF-8");
-        let (subscriber, _) = subscriber(
-            LogLevel::Notice,
-            false,
-            LogOutput::open(logfile).expect("opened"),
-        );
+        let lines = LogOutput::open(logfile).and_then(|output| output.queued());
+        let lines = lines.expect("opened");
+        let (subscriber, _) = subscriber(LogLevel::Notice, false, lines.clone());
         tracing::subscriber::with_default(subscriber, || tracing::info!("after"));
+        lines.0.flush(Duration::from_secs(60));
         let text = std::fs::read_to_string(&path).expect("read");
         assert!(
             text.starts_with("before\n") && text.contains("INFO after"),

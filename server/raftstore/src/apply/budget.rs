@@ -14,7 +14,7 @@ use storage::sum::{Sum, SumShare};
 
 use crate::apply::ApplyMessage;
 use crate::apply::memory_budget::MemoryBudget;
-use crate::store::queue::MpscQueue;
+use crate::queue::MpscQueue;
 
 /// The state that a node's apply workers share.
 #[derive(Default)]

@@ -11,8 +11,8 @@ use os::allocator;
 use storage::engine::{DeadPart, Engines};
 
 use crate::apply::ApplyMessage;
-use crate::store::fatal;
-use crate::store::queue::MpscQueue;
+use crate::fatal::fatal;
+use crate::queue::MpscQueue;
 
 /// A job of the checkpoint thread.
 pub(crate) enum CheckpointJob {

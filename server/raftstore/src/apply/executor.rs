@@ -17,8 +17,8 @@ use state_machine::Machine;
 use storage::peer_storage::SYNCED_CONTEXT;
 
 use crate::apply::{Applied, ApplyMessage, ApplyTask, CommittedEntry};
-use crate::store::fatal;
-use crate::store::queue::MpscQueue;
+use crate::fatal::fatal;
+use crate::queue::MpscQueue;
 
 /// The kind of thread that drives the Peer, by the other work that it has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -176,9 +176,10 @@ impl Executor {
     /// Whether a task of this size may read more from the disk than the driver should.
     fn may_read_too_much(&self, task: &ApplyTask, bytes: usize) -> bool {
         let is_cold = |entry: &CommittedEntry| self.machine.may_name_cold_key(&entry.entry.data);
+        let is_disk_slow = self.machine.stats().disk_reads.are_slow();
         self.has_others
             || self.drives == DriverThread::Several
-            || (bytes > OWN_MAX_COLD_BYTES && task.entries.iter().any(is_cold))
+            || ((bytes > OWN_MAX_COLD_BYTES || is_disk_slow) && task.entries.iter().any(is_cold))
     }
 
     fn hand_over(&mut self, task: ApplyTask) {

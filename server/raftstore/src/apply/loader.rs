@@ -5,7 +5,7 @@ use std::thread::JoinHandle;
 use keyspace::dataset::CollectionLoad;
 use state_machine::Machine;
 
-use crate::store::spawn;
+use crate::threads::spawn;
 
 /// Runs one background load at a time.
 #[derive(Default)]

@@ -6,6 +6,7 @@ pub(crate) mod executor;
 pub(crate) mod idle;
 pub(crate) mod loader;
 pub(crate) mod memory_budget;
+pub(crate) mod read_ahead;
 mod task;
 
 use std::collections::VecDeque;
@@ -30,9 +31,10 @@ use crate::apply::checkpoint::CheckpointJob;
 use crate::apply::executor::ApplyProgress;
 use crate::apply::idle::{IdleWatch, IdleWork};
 use crate::apply::loader::Loader;
-use crate::store::inbox::{Inbox, StoreMessage};
-use crate::store::queue::MpscQueue;
-use crate::store::{StoreOptions, fatal};
+use crate::apply::read_ahead::ApplyReadAhead;
+use crate::config::StoreOptions;
+use crate::fatal::fatal;
+use crate::queue::MpscQueue;
 
 /// The most records that are loaded or promoted between two checks of the inbox.
 const UPKEEP_BUDGET: usize = 256;
@@ -85,6 +87,16 @@ pub(crate) enum ApplyMessage {
     Stop,
 }
 
+/// A report of the apply worker.
+pub(crate) enum ApplyReport {
+    /// It has executed a task; `None` if the task was empty.
+    Applied(Option<Applied>),
+    /// It has executed the first entries of a task, and will continue it.
+    AppliedSome(Option<Applied>),
+    /// A checkpoint at this index is durable.
+    Checkpointed(LogIndex),
+}
+
 /// Opens the Region's memory from the kv engine.
 pub type OpenDataset = Arc<dyn Fn() -> storage::Result<Dataset> + Send + Sync>;
 
@@ -93,7 +105,8 @@ pub(crate) struct ApplyWorker {
     pub(crate) machine: Machine,
     pub(crate) open: OpenDataset,
     pub(crate) inbox: Arc<MpscQueue<ApplyMessage>>,
-    pub(crate) store: Arc<Inbox>,
+    /// Passes a report to the Peer's driver.
+    pub(crate) report: Box<dyn Fn(ApplyReport) + Send>,
     pub(crate) checkpoints: Sender<CheckpointJob>,
     pub(crate) options: StoreOptions,
     /// Whether a checkpoint is under way.
@@ -118,6 +131,7 @@ pub(crate) struct ApplyWorker {
     pub(crate) last_load: Instant,
     pub(crate) budget: RegionBudget,
     pub(crate) loader: Loader,
+    pub(crate) read_ahead: ApplyReadAhead,
     pub(crate) idle_watch: IdleWatch,
     /// Messages that wait until the current checkpoint is durable, because the next write set is already too large.
     pub(crate) delayed: VecDeque<ApplyMessage>,
@@ -166,6 +180,11 @@ impl ApplyWorker {
         loop {
             self.inbox.take(&mut messages, idle);
             let waited = messages.is_empty();
+            for message in messages.iter().filter(|_| self.machine.may_be_cold()) {
+                if let ApplyMessage::Task(task) = message {
+                    self.read_ahead.add(task);
+                }
+            }
             for message in messages.drain(..) {
                 if matches!(message, ApplyMessage::Stop) {
                     return;
@@ -272,27 +291,44 @@ impl ApplyWorker {
             .store(delays_entries, Ordering::Relaxed);
     }
 
-    /// Small entries may change much data, and a node that catches up gets many at once. So a task pauses for checkpoints.
+    /// Small entries may change much data, and a node that catches up gets many at once. So a task pauses for checkpoints, and
+    /// for the read-ahead of its next entries.
     fn execute(&mut self, mut task: ApplyTask) {
+        if let Some(first) = task.entries.first() {
+            self.read_ahead_of(LogIndex(first.entry.index));
+        }
         let (machine, bytes) = (&self.machine, task.size_bytes());
         let before = machine.reserved_bytes();
         let has_room = || machine.reserved_bytes().wrapping_sub(before) < FULL_BYTES;
+        let goes_on = |index| has_room() && !self.read_ahead.is_due(machine, index);
         let applied = task
-            .execute_while(machine, has_room)
+            .execute_while(machine, goes_on)
             .unwrap_or_else(|error| fatal("cannot apply a committed entry", &error));
+        if let Some(applied) = applied {
+            self.read_ahead.on_applied(applied.index);
+        }
         self.progress
             .bytes
             .fetch_add(bytes - task.size_bytes(), Ordering::Relaxed);
         if task.entries.is_empty() {
-            self.store.push(StoreMessage::Applied(applied));
+            (self.report)(ApplyReport::Applied(applied));
         } else {
-            self.store.push(StoreMessage::AppliedSome(applied));
+            (self.report)(ApplyReport::AppliedSome(applied));
             self.delayed.push_front(ApplyMessage::Task(task));
         }
         if !has_room() {
             self.owe();
             self.maybe_checkpoint();
             self.upkeep();
+        }
+    }
+
+    /// After a start, every key is cold. If the waiting entries name many, the worker first loads all keys in the order of the disk.
+    fn read_ahead_of(&mut self, index: LogIndex) {
+        if self.read_ahead.is_due(&self.machine, index)
+            && self.read_ahead.read_window(&self.machine)
+        {
+            while self.loading && self.upkeep() {}
         }
     }
 
@@ -357,8 +393,14 @@ impl ApplyWorker {
         if reloads {
             self.last_load = Instant::now();
         }
+        let is_disk_slow = self.machine.stats().disk_reads.are_slow();
+        if is_disk_slow && (self.loading || lacks_some) {
+            // Readers would wait for the disk if the load read it under the exclusive lock.
+            let read_ahead = self.dataset().read().read_ahead_of_load(UPKEEP_BUDGET);
+            read_ahead.into_iter().for_each(|read| read());
+        }
         let mut dataset = self.machine.change();
-        match dataset.promote(UPKEEP_BUDGET) {
+        match dataset.promote(UPKEEP_BUDGET, is_disk_slow) {
             Ok(promoted) => busy |= promoted > 0,
             Err(error) => fatal("cannot read the kv engine", &error),
         }
@@ -533,7 +575,7 @@ impl ApplyWorker {
         if flushed || self.options.reserve.headroom_bytes() == 0 {
             self.reclaim(DeadPart::Half);
         }
-        self.store.push(StoreMessage::Checkpointed(index));
+        (self.report)(ApplyReport::Checkpointed(index));
         self.answer_checkpoint();
         self.next_checkpoint();
         self.answer_quiesce();
@@ -612,7 +654,7 @@ mod tests {
             machine,
             open,
             inbox,
-            store: Arc::default(),
+            report: Box::new(drop),
             checkpoints,
             options: StoreOptions {
                 reserve: Arc::new(reserve),
@@ -635,6 +677,7 @@ mod tests {
             last_load: Instant::now(),
             budget,
             loader: Loader::default(),
+            read_ahead: ApplyReadAhead::new(MemoryEngine::new()),
             idle_watch: IdleWatch::new(Instant::now()),
             delayed: VecDeque::new(),
         };

@@ -155,17 +155,18 @@ impl ApplyTask {
 
     /// Executes the entries in order. `None` for an empty task. An error is fatal.
     pub fn execute(mut self, machine: &Machine) -> storage::Result<Option<Applied>> {
-        self.execute_while(machine, || true)
+        self.execute_while(machine, |_| true)
     }
 
-    /// Executes entries in order while `goes_on` returns true. The other entries stay in the task.
+    /// Executes entries in order while `goes_on` returns true for the next index. The other entries stay in the task.
     pub(super) fn execute_while(
         &mut self,
         machine: &Machine,
-        goes_on: impl Fn() -> bool,
+        goes_on: impl Fn(LogIndex) -> bool,
     ) -> storage::Result<Option<Applied>> {
         let (mut applied, mut entries) = (None, std::mem::take(&mut self.entries).into_iter());
-        while goes_on()
+        while let [next, ..] = entries.as_slice()
+            && goes_on(LogIndex(next.entry.index))
             && let Some(entry) = entries.next()
         {
             let decoded = entry.decode()?;

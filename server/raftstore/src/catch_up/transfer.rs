@@ -282,7 +282,7 @@ impl Peer {
 
     /// Whether Raft has accepted a snapshot that is not installed yet, or could not accept one now.
     fn installs(&self) -> bool {
-        self.raw.snap().is_some() || self.waits_for_room()
+        self.raw.snap().is_some() || self.is_stalled()
     }
 
     /// Called once a tick: stops the snapshots that nobody waits for, and removes a file that is of no use.

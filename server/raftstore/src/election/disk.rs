@@ -1,29 +1,40 @@
-//! The health of the voters' disks. A leader whose disk is slow or nearly full hands over to a voter with a healthy disk.
+//! The health of the voters' disks. A leader whose disk is slow, hung or nearly full transfers leadership to a voter with a healthy disk.
 //!
-//! A leader sends no heartbeats while it waits for its disk. So a stall longer than an election timeout ends its leadership anyway. This
-//! module handles a disk that is constantly slow, or was until just now. It also handles `everysec`, where nothing waits for the disk.
+//! | the disk | the Peer |
+//! |---|---|
+//! | is [`TIMES`] times slower than another voter's | transfers leadership: at once from [`VERY_SLOW_US`] on, and after [`SLOW_RUN_US`] from [`SLOW_US`] on |
+//! | has not finished a read or write for [`HUNG_TIMEOUTS`] election timeouts | counts that time as its latency, so the same rule applies |
+//! | has not finished it for [`STALLED_TIMEOUTS`] election timeouts, or has no room for the log | is *stalled* |
+//!
+//! The first two rules compare disks, so equally slow disks cause no elections. A stalled Peer sends nothing, and accepts only heartbeats,
+//! from which it learns who leads. To the others it looks like a node that is down. Its own clients' requests go to the leader.
 //!
 //! Space runs out in two steps. From [`DiskRoom::Low`] on, the leader refuses writes that need more space. It proposes only deletions, so
 //! that users can make room. It does the same when a majority of the voters is that low, because a commit needs them. Space for deletions
 //! is reserved: [`storage::engine::reserve`]. At [`DiskRoom::None`] even that space is taken, and the leader proposes nothing. The engines
-//! then refuse to write, and the Peer waits: [`Unsaved`].
+//! then refuse to write, and the [log writer](crate::log_writer) retries.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use raft::Ready;
-use storage::engine::Engine;
-use storage::engine::reserve::Reserve;
 use storage::ids::PeerId;
 
 use crate::peer::Peer;
-use crate::store::driver::Driver;
-use crate::store::{fatal, spawn};
 use crate::time::clock::Now;
 
 /// A disk with this latency or more counts as slow, if another voter's disk is fast.
-const SLOW_US: u64 = 100_000;
+const SLOW_US: u64 = 20_000;
+
+/// A leader transfer interrupts writes, so it waits until consecutive slow writes have taken this long.
+const SLOW_RUN_US: u64 = 2_000_000;
+
+/// From this smoothed latency on, the transfer does not wait.
+const VERY_SLOW_US: u64 = 100_000;
+
+/// The election timeouts after which a read or write counts as hung.
+const HUNG_TIMEOUTS: u64 = 2;
+
+/// The election timeouts after which it stalls the Peer.
+const STALLED_TIMEOUTS: u64 = 6;
 
 /// The other disk must be faster by this factor.
 const TIMES: u64 = 4;
@@ -37,9 +48,6 @@ const PARTS: u64 = 8;
 /// The fewest ticks between two leader transfers because of the disk.
 const AGAIN_TICKS: u32 = 1_000;
 
-/// The interval between retries of a Ready while the disk is full.
-const RETRY_NS: u64 = 100_000_000;
-
 /// How much room a disk has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DiskRoom {
@@ -50,26 +58,6 @@ pub enum DiskRoom {
     /// Room for all writes.
     #[default]
     Enough,
-}
-
-/// A Ready that the disk had no room for. Until it is saved, Raft gets no entries or votes, and nothing is sent. To the others, this Peer
-/// looks like one whose disk stalls. It still learns who leads.
-pub(crate) struct Unsaved {
-    pub(crate) ready: Ready,
-    retry_ns: u64,
-}
-
-impl Unsaved {
-    pub(crate) fn is_due(&self, now: Now) -> bool {
-        now.monotonic_ns >= self.retry_ns
-    }
-
-    pub(crate) fn new(ready: Ready, now: Now) -> Self {
-        Self {
-            ready,
-            retry_ns: now.monotonic_ns + RETRY_NS,
-        }
-    }
 }
 
 /// A voter's last report on its disk.
@@ -84,6 +72,13 @@ struct DiskReport {
 pub(crate) struct Disks {
     /// The smoothed latency of this node's disk, in microseconds.
     pub(crate) own_us: u64,
+    /// The latest write's duration, if it was very slow. The smoothed latency alone would make a disk look fast right after such a write.
+    outlier_us: u64,
+    /// The total time of the latest writes, as far as each was slow.
+    slow_run_us: u64,
+    /// For how long the oldest read or write has been waiting for the disk.
+    wait_us: u64,
+    is_stalled: bool,
     pub(crate) own_room: DiskRoom,
     /// Bytes that ordinary writes may take; `None` if unknown.
     pub(crate) headroom_bytes: Option<u64>,
@@ -95,6 +90,23 @@ impl Disks {
     /// Records that this node's disk took `ns` to make a write durable.
     pub(crate) fn note_ns(&mut self, ns: u64) {
         self.own_us = self.own_us - self.own_us / PARTS + ns / 1_000 / PARTS;
+        self.outlier_us = Some(ns / 1_000)
+            .filter(|us| *us >= VERY_SLOW_US)
+            .unwrap_or(0);
+        self.slow_run_us = match ns / 1_000 {
+            us @ SLOW_US.. => self.slow_run_us + us,
+            _ => 0,
+        };
+    }
+
+    /// The latency that this node reports to its leader.
+    pub(crate) fn latency_us(&self) -> u64 {
+        self.own_us.max(self.outlier_us).max(self.wait_us)
+    }
+
+    /// Whether the disk is slow enough for a leader transfer, if another one is fast. A read or write counts as hung after `hung_us`.
+    fn is_slow(&self, hung_us: u64) -> bool {
+        self.own_us >= VERY_SLOW_US || self.slow_run_us >= SLOW_RUN_US || self.wait_us >= hung_us
     }
 
     /// Whether a request of this size fits: it goes to the log, and later to a checkpoint.
@@ -123,13 +135,14 @@ impl Disks {
 
     /// Returns the voter with the fastest disk that has room, if leadership should move there. It should if this node's disk is much
     /// slower, or nearly full.
-    fn better(&self, voters: impl Iterator<Item = u64>) -> Option<PeerId> {
+    fn better(&self, voters: impl Iterator<Item = u64>, hung_us: u64) -> Option<PeerId> {
         let of = |voter: u64| Some((*self.reported.get(&PeerId(voter))?, PeerId(voter)));
         let with_room = voters.filter_map(of).filter(|(reported, _)| !reported.low);
         let fastest = with_room
             .map(|(reported, voter)| (reported.us, voter))
             .min();
-        let is_slow = |us: u64| self.own_us >= SLOW_US && us <= self.own_us / TIMES;
+        let is_slow =
+            |us: u64| self.is_slow(hung_us) && us <= self.own_us.max(self.wait_us) / TIMES;
         fastest
             .filter(|(us, _)| self.own_room < DiskRoom::Enough || is_slow(*us))
             .map(|(_, voter)| voter)
@@ -147,9 +160,41 @@ impl Peer {
         self.disks.own_room = room;
     }
 
-    /// Whether this Peer waits for room on the disk, to persist what Raft has decided.
-    pub fn waits_for_room(&self) -> bool {
-        self.unsaved.is_some()
+    /// Records for how long the oldest read or write has been waiting for the disk. Call it before each tick.
+    pub fn note_disk_wait(&mut self, wait_ms: u64) {
+        self.disks.wait_us = wait_ms * 1_000;
+        // A disk that is always this slow still makes progress.
+        let limit_us = STALLED_TIMEOUTS * self.config.min_timeout_ns() / 1_000 + self.disks.own_us;
+        // No other node could take over from the only voter, so it just waits.
+        let is_stalled = self.disks.wait_us >= limit_us && !self.is_alone();
+        match (
+            std::mem::replace(&mut self.disks.is_stalled, is_stalled),
+            is_stalled,
+        ) {
+            (false, true) => tracing::error!(
+                "the disk has not completed a request for {wait_ms} ms: this node takes no part in replication until it does, and \
+                 forwards its clients' commands to the leader. Check this node's disk"
+            ),
+            (true, false) => tracing::warn!("the disk responds again"),
+            _ => {}
+        }
+    }
+
+    /// For how long the disk has been hanging, in milliseconds; 0 if it is not.
+    pub(crate) fn disk_hang_ms(&self) -> u64 {
+        match self.disks.wait_us >= self.hung_us() {
+            true => self.disks.wait_us / 1_000,
+            false => 0,
+        }
+    }
+
+    fn hung_us(&self) -> u64 {
+        HUNG_TIMEOUTS * self.config.min_timeout_ns() / 1_000
+    }
+
+    /// Whether this Peer takes no part in replication, because its disk hangs or is full.
+    pub fn is_stalled(&self) -> bool {
+        self.disks.is_stalled || self.waits_for_room()
     }
 
     /// Which writes may be proposed. Both this node's disk and the disks of a majority must have room for them.
@@ -172,9 +217,9 @@ impl Peer {
 
     /// Called once a tick: a leader with a slow or full disk hands over.
     pub(crate) fn tick_disk(&mut self, now: Now) {
-        let disks = &mut self.disks;
+        let (hung_us, disks) = (self.hung_us(), &mut self.disks);
         disks.wait_ticks = disks.wait_ticks.saturating_sub(1);
-        if (disks.own_us < SLOW_US && disks.own_room == DiskRoom::Enough)
+        if (!disks.is_slow(hung_us) && disks.own_room == DiskRoom::Enough)
             || disks.wait_ticks > 0
             || !self.is_leader()
             || self.is_changing()
@@ -183,7 +228,7 @@ impl Peer {
             return;
         }
         let ready = self.other_voters().filter(|&id| self.has_caught_up(id));
-        let Some(better) = self.disks.better(ready) else {
+        let Some(better) = self.disks.better(ready, hung_us) else {
             return;
         };
         if self.disks.own_room < DiskRoom::Enough {
@@ -192,124 +237,14 @@ impl Peer {
             );
         } else {
             tracing::warn!(
-                "the disk takes {} ms to make a write durable: transferring leadership to node {better}, whose disk takes {} ms. \
+                "the disk takes {} ms for a request: transferring leadership to node {better}, whose disk takes {} ms. \
                  Check this node's disk",
-                self.disks.own_us / 1_000,
+                self.disks.latency_us() / 1_000,
                 self.disks.reported.get(&better).map_or(0, |it| it.us) / 1_000
             );
         }
-        self.disks.wait_ticks = AGAIN_TICKS;
+        (self.disks.wait_ticks, self.disks.slow_run_us) = (AGAIN_TICKS, 0);
         self.transfer_leader(better, now);
-    }
-}
-
-/// What a driver last learned about the disk.
-#[derive(Default)]
-pub(crate) struct Volume {
-    /// How often the free space had been measured.
-    checks: u64,
-    /// The kv engine is too far behind with compactions, so only deletions are accepted.
-    is_behind: bool,
-}
-
-/// Watches the disk for all Regions.
-pub(crate) struct DiskWatch {
-    reserve: Arc<Reserve>,
-    /// The reserve is being made larger.
-    restoring: Arc<AtomicBool>,
-}
-
-impl DiskWatch {
-    pub(crate) fn new(reserve: Arc<Reserve>) -> Self {
-        Self {
-            reserve,
-            restoring: Arc::default(),
-        }
-    }
-
-    /// Called once a second: checks the free space and the health of the engines.
-    pub(crate) fn check(&self, raft: &dyn Engine, drivers: &mut [Driver]) {
-        if let Err(error) = self.reserve.check() {
-            tracing::warn!("cannot measure the free disk space: {error}");
-        }
-        if let Err(error) = raft.check() {
-            fatal("the storage engine of the Raft log has failed", &error);
-        }
-        drivers.iter_mut().for_each(Driver::check_engine);
-        if drivers
-            .iter()
-            .any(|driver| driver.peer.disks.own_room < DiskRoom::Enough && !driver.volume.is_behind)
-        {
-            tracing::warn!("the disk is nearly full: writes are refused until there is room");
-        }
-        if self.reserve.can_grow() && !self.restoring.swap(true, Ordering::Relaxed) {
-            self.restore(Arc::clone(&self.reserve));
-        }
-    }
-
-    /// Grows the reserve on another thread, because some file systems can reserve space only by writing it.
-    fn restore(&self, reserve: Arc<Reserve>) {
-        let restoring = Arc::clone(&self.restoring);
-        let started = spawn("reserve", move || {
-            if let Err(error) = reserve.restore() {
-                tracing::warn!("cannot reserve disk space for deletions: {error}");
-            }
-            restoring.store(false, Ordering::Relaxed);
-        });
-        if let Err(error) = started {
-            self.restoring.store(false, Ordering::Relaxed);
-            tracing::error!("cannot start the thread that reserves space: {error}");
-        }
-    }
-}
-
-impl Driver {
-    fn check_engine(&mut self) {
-        let _named = self.named();
-        let was_behind = self.volume.is_behind;
-        self.volume.is_behind = match self.peer.storage().engines().kv.check() {
-            Ok(()) => false,
-            Err(storage::Error::Full) => true,
-            Err(error) => fatal("the storage engine of the data has failed", &error),
-        };
-        if self.volume.is_behind && !was_behind {
-            tracing::error!(
-                "compactions keep failing, and their backlog is too large: writes are refused until they succeed. Check the disk \
-                 and its free space"
-            );
-        }
-        self.judge_room();
-    }
-
-    /// Called before each proposal, to pick up the free space that writers measure after each megabyte. A fast load writes hundreds of
-    /// megabytes in a second.
-    pub(crate) fn follow_disk(&mut self) {
-        let checks = self.options.reserve.checks();
-        if checks != self.volume.checks {
-            self.volume.checks = checks;
-            self.judge_room();
-        }
-    }
-
-    fn judge_room(&mut self) {
-        let reserve = &self.options.reserve;
-        let headroom = reserve.headroom_bytes();
-        let room = if reserve.is_exhausted() {
-            DiskRoom::None
-        } else if headroom == 0 || self.volume.is_behind {
-            DiskRoom::Low
-        } else {
-            DiskRoom::Enough
-        };
-        self.peer.set_disk_room(room);
-        self.peer.disks.headroom_bytes = Some(headroom);
-        self.publish_room();
-    }
-
-    /// Publishes to the gates whether this node leads and lacks disk space.
-    pub(crate) fn publish_room(&self) {
-        let low = self.peer.is_leader() && self.peer.room() < DiskRoom::Enough;
-        self.router.disk_low.store(low, Ordering::Relaxed);
     }
 }
 
@@ -318,6 +253,8 @@ mod tests {
     use super::{DiskRoom, Disks, LARGE_BYTES};
     use storage::ids::PeerId;
 
+    const HUNG_US: u64 = 1_000_000;
+
     #[test]
     fn leadership_moves_from_a_slow_disk_to_a_fast_one_only() {
         let mut disks = Disks::default();
@@ -325,15 +262,15 @@ mod tests {
         disks.record(PeerId(3), 200_000, false);
         let voters = || [2, 3].into_iter();
         disks.note_ns(150_000_000);
-        assert_eq!(disks.better(voters()), None, "once is not always");
+        assert_eq!(disks.better(voters(), HUNG_US), None, "once is not always");
         for _ in 0..20 {
             disks.note_ns(150_000_000);
         }
         assert!((100_000..150_000).contains(&disks.own_us));
-        assert_eq!(disks.better(voters()), Some(PeerId(2)));
-        assert_eq!(disks.better([3].into_iter()), None);
+        assert_eq!(disks.better(voters(), HUNG_US), Some(PeerId(2)));
+        assert_eq!(disks.better([3].into_iter(), HUNG_US), None);
         disks.record(PeerId(2), 60_000, false);
-        assert_eq!(disks.better(voters()), None, "it is slow as well");
+        assert_eq!(disks.better(voters(), HUNG_US), None, "it is slow as well");
         for _ in 0..40 {
             disks.note_ns(1_000_000);
         }
@@ -342,15 +279,29 @@ mod tests {
     }
 
     #[test]
+    fn a_moderately_slow_disk_loses_the_leadership_only_if_it_stays_slow() {
+        let mut disks = Disks::default();
+        disks.record(PeerId(2), 1_000, false);
+        let mut better_after = |writes: usize, ms: u64| {
+            (0..writes).for_each(|_| disks.note_ns(ms * 1_000_000));
+            disks.better([2].into_iter(), HUNG_US)
+        };
+        assert_eq!(better_after(60, 30), None);
+        assert_eq!(better_after(1, 1), None);
+        assert_eq!(better_after(60, 30), None);
+        assert_eq!(better_after(10, 30), Some(PeerId(2)));
+    }
+
+    #[test]
     fn leadership_moves_from_a_full_disk_to_one_with_room_only() {
         let mut disks = Disks::default();
         disks.record(PeerId(2), 1_000, true);
         disks.record(PeerId(3), 2_000, false);
-        assert_eq!(disks.better([2, 3].into_iter()), None);
+        assert_eq!(disks.better([2, 3].into_iter(), HUNG_US), None);
         assert!(disks.is_worse(PeerId(2)) && !disks.is_worse(PeerId(3)));
         disks.own_room = DiskRoom::Low;
-        assert_eq!(disks.better([2, 3].into_iter()), Some(PeerId(3)));
-        assert_eq!(disks.better([2].into_iter()), None);
+        assert_eq!(disks.better([2, 3].into_iter(), HUNG_US), Some(PeerId(3)));
+        assert_eq!(disks.better([2].into_iter(), HUNG_US), None);
         assert!(!disks.is_worse(PeerId(2)), "it has as little as this one");
     }
 

@@ -222,6 +222,16 @@ impl Peer {
         }
     }
 
+    /// Like [`Self::log_end`], without the entries that are not written yet. A leader counts this report as an acknowledgement.
+    fn written_log_end(&self) -> LogEnd {
+        let last_index = self.written_last().get();
+        LogEnd {
+            last_term: self.raw.raft.raft_log.term(last_index).unwrap_or(0),
+            last_index,
+            ..self.log_end()
+        }
+    }
+
     /// Handles a question or an answer about the end of a log.
     pub(crate) fn step_log_end(
         &mut self,
@@ -302,7 +312,7 @@ impl Peer {
                 gap.map(|_| "that transfers leadership, while this node's log may be incomplete")
             }
             MessageType::MsgHeartbeat if message.term >= raft.term => {
-                if message.commit > raft.raft_log.last_index() && self.lost_tail.gap.is_none() {
+                if self.lost_tail.gap.is_none() && self.lacks_acknowledged_entry(message) {
                     self.discover_gap(message.commit, message.term);
                 }
                 if self.lost_tail.gap.is_some() {
@@ -342,14 +352,26 @@ impl Peer {
         }
     }
 
+    /// Whether the log lacks the entry that a heartbeat commits. A leader commits there only what this Peer has acknowledged.
+    fn lacks_acknowledged_entry(&self, heartbeat: &Message) -> bool {
+        let (log, index) = (&self.raw.raft.raft_log, heartbeat.commit);
+        // An old copy of the log may reach the index with entries that were never committed.
+        let is_replaced = || !log.match_term(index, heartbeat.log_term);
+        index > log.last_index()
+            || (heartbeat.log_term > 0 && index > log.committed && is_replaced())
+    }
+
     fn discover_gap(&mut self, commit: u64, term: u64) {
-        let last = self.raw.raft.raft_log.last_index();
         tracing::error!(
-            "this node has acknowledged the log up to index {commit}, but has it only up to {last}: its disk has lost writes. It \
+            "this node has acknowledged the log up to index {commit}, but does not have that entry: its disk has lost writes. It \
              does not vote until the leader has brought it up to date. Either its data directory was rolled back, for example to a \
              volume snapshot, or the disk does not honour fsync"
         );
         self.raw.mut_store().note_damage(Term(term));
+        // Once the leader knows of the gap, its heartbeats would not reveal it again after a restart.
+        if self.storage().has_staged() {
+            self.unpersisted.hold_all_messages();
+        }
         self.open_gap(term);
     }
 
@@ -449,10 +471,8 @@ impl Peer {
                     number: gap.number,
                     ..LogGap::default()
                 });
-                (
-                    reported,
-                    self.storage().is_witness().then(|| self.log_end()),
-                )
+                let end = self.storage().is_witness().then(|| self.written_log_end());
+                (reported, end)
             }
             kind if asks_for_a_vote(kind) => (None, Some(self.log_end())),
             _ => (None, None),

@@ -11,8 +11,8 @@
 //! (`election-timeout-min-ms`). Leases are shorter ([`crate::peer::lease`]).
 //!
 //! The *election timeout* (`election-timeout-ms`) is how long a leader may be silent before the voters act. It grows to ten times the round
-//! trip, which the leader measures and sends in its heartbeats. It also grows to twice the present leader's longest recent silence. Its
-//! limit is [`MAX_GROWTH`] times the configured value. So a crashed process is replaced quickly, but a busy machine or a slow link causes
+//! trip, which the leader measures and sends in its heartbeats. It also grows to twice the present leader's longest recent silence, and
+//! to twice the latency of this node's disk. Its limit is [`MAX_GROWTH`] times the configured value. So a crashed process is replaced quickly, but a busy machine or a slow link causes
 //! no elections. The late answers and the silence of an outage do not raise the timeout.
 //!
 //! Heartbeats adapt too. A lease starts when a heartbeat is sent, so the round trip uses up part of it. The leader sends
@@ -115,6 +115,8 @@ pub(crate) struct Election {
     pub(crate) round_trip_us: u64,
     /// The longest round trip of all Regions of this node: see [`crate::peer::large`].
     pub(crate) shared_round_trip_us: u64,
+    /// The latency of this node's disk. A vote must be synced, so an election takes at least as long.
+    pub(crate) disk_us: u64,
     /// On a leader: the round trip to each member.
     round_trips: BTreeMap<PeerId, RoundTrip>,
     /// A voter that was last heard before this is away, and its round trip does not count.
@@ -221,7 +223,8 @@ impl Election {
         let round_trips =
             config.ticks_of_us(ROUND_TRIPS * self.round_trip_us.max(self.shared_round_trip_us));
         let [newer, older] = self.silences_ticks;
-        let wanted = round_trips.max(2 * newer.max(older));
+        let syncs = config.ticks_of_us(2 * self.disk_us);
+        let wanted = round_trips.max(syncs).max(2 * newer.max(older));
         wanted.clamp(least, MAX_GROWTH * least)
     }
 

@@ -291,21 +291,30 @@ impl Peer {
         StepResult::Stepped
     }
 
-    /// Saves the bootstrap state, and only then sends the queued messages.
-    pub(crate) fn settle_bootstrap(
-        &mut self,
-        now: Now,
-        out: &mut dyn Outbox,
-    ) -> storage::Result<()> {
+    /// Stages the bootstrap state if it has changed. No message leaves before it is durable.
+    pub(crate) fn save_bootstrap(&mut self, now: Now) {
         self.advance_identity(now);
-        if self.bootstrap.is_dirty {
+        if std::mem::take(&mut self.bootstrap.is_dirty) {
             let state = self.bootstrap.state.clone();
-            self.raw.mut_store().save_bootstrap_state(state)?;
-            self.bootstrap.is_dirty = false;
-            if self.is_root() {
-                self.config.identity.set(self.bootstrap.identity());
-            }
+            self.raw.mut_store().save_bootstrap_state(state);
+            self.unpersisted.hold_all_messages();
         }
+    }
+
+    /// Whether this node is admitted, and would still be after a restart.
+    pub fn is_durably_admitted(&self) -> bool {
+        self.is_admitted() && !self.bootstrap.is_dirty && !self.unpersisted.holds_all_messages()
+    }
+
+    /// Called when a write has ended that may have had the bootstrap state.
+    pub(crate) fn on_bootstrap_saved(&self) {
+        if self.is_root() && !self.bootstrap.is_dirty && !self.unpersisted.holds_all_messages() {
+            self.config.identity.set(self.bootstrap.identity());
+        }
+    }
+
+    /// Sends the queued bootstrap messages.
+    pub(crate) fn send_bootstrap(&mut self, out: &mut dyn Outbox) {
         for (to, asks) in std::mem::take(&mut self.bootstrap.outgoing) {
             let bootstrap = BootstrapMessage {
                 asks,
@@ -316,7 +325,6 @@ impl Peer {
                 ..self.envelope(to)
             });
         }
-        Ok(())
     }
 }
 

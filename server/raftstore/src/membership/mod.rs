@@ -436,13 +436,14 @@ impl Peer {
         }
     }
 
-    /// Whether a member's log is nearly complete. An empty member could not even vote, and the others might need its vote.
+    /// Whether a member has nearly the whole log, and keeps up with applying it. An empty member could not even vote, and the others might need its vote.
     pub(crate) fn has_caught_up(&self, id: u64) -> bool {
         let raft = &self.raw.raft;
         raft.prs().get(id).is_some_and(|progress| {
             progress.state == ProgressState::Replicate
                 && self.answers(id)
                 && !self.is_witness(id)
+                && self.apply_lag.keeps_up(PeerId(id))
                 && progress.matched + PROMOTE_WITHIN_ENTRIES >= raft.raft_log.last_index()
         })
     }

@@ -19,6 +19,7 @@ use storage::level::MEMORY_ONLY;
 use storage::proto::command::Request;
 
 use crate::catch_up::SECOND_NS;
+use crate::election::disk::DiskRoom;
 use crate::error::{Error, Result};
 use crate::peer::Peer;
 use crate::peer::propose::Upkeep;
@@ -147,7 +148,7 @@ impl Peer {
     /// Called before each Ready. Once a tick, it decides whether the log and the data set leave data off the disk.
     #[inline]
     pub(crate) fn choose_what_to_store(&mut self, now: Now) -> storage::Result<()> {
-        if !std::mem::take(&mut self.memory_only.has_ticked) || self.waits_for_room() {
+        if !std::mem::take(&mut self.memory_only.has_ticked) || self.is_stalled() {
             return Ok(());
         }
         let Some(shared) = self
@@ -172,17 +173,21 @@ impl Peer {
             && now.monotonic_ns >= self.memory_only.saves_until_ns
             // A node that waits for the others after a planned restart keeps what it has saved.
             && (omits || self.leader_store().is_some());
-        let stored = if may_omit && omits {
-            let needed_after = self.needed_in_memory();
+        // A write that does not fit would block all later ones, even those of stubs.
+        let has_room =
+            self.disks.own_room > DiskRoom::None && self.disks.fits(self.storage().cache_bytes());
+        if may_omit && omits {
+            let needed_after = match has_room {
+                true => self.needed_in_memory(),
+                false => LogIndex(u64::MAX),
+            };
             self.raw.mut_store().release_snapshot();
-            self.raw.mut_store().omit_data(needed_after)
+            self.raw.mut_store().omit_data(needed_after)?;
+        } else if has_room || !self.storage().omits_data() {
+            self.raw.mut_store().store_data()?;
         } else {
-            self.raw.mut_store().store_data()
-        };
-        match stored {
-            // The next tick tries again.
-            Err(storage::Error::Full) => return Ok(()),
-            stored => stored?,
+            // The next tick tries again. Memory must not grow meanwhile.
+            return self.raw.mut_store().omit_data(LogIndex(u64::MAX));
         }
         self.memory_only.wakes_worker |= shared.allow_omitting(may_omit) || awaited.is_some();
         Ok(())

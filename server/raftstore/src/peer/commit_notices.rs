@@ -68,6 +68,12 @@ impl Peer {
                     *reported = message.commit.max(*reported);
                 }
             }
+            // Raft does not use this field in a heartbeat. With it, a follower can tell that its log was rolled back.
+            MessageType::MsgHeartbeat
+                if self.term_start.is_some_and(|it| message.commit >= it.get()) =>
+            {
+                message.log_term = message.term;
+            }
             // A lower index would not do: the apply worker answers clients before it reports to this Peer.
             MessageType::MsgReadIndexResp if message.index > applied => {
                 if notices.delayed.len() < MAX_DELAYED_ANSWERS {

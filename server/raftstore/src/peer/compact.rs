@@ -51,13 +51,9 @@ impl Peer {
         let unavailable = LogIndex(self.storage().first_available().get() - 1);
         let to = index.min(self.needed().min(self.backed_up()).max(unavailable));
         if to >= self.raw.store().first_index() {
-            match self.raw.mut_store().compact(to) {
-                // The next checkpoint tries again.
-                Err(storage::Error::Full) => {}
-                compacted => compacted?,
-            }
+            self.raw.mut_store().compact(to)?;
         } else {
-            self.raw.store().spill();
+            self.raw.mut_store().spill();
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Entries of many megabytes, which keep links and disks busy for seconds.
 //!
-//! During that time the leader sends no heartbeats, and its followers answer none. This must not be mistaken for a failure. So before such
+//! During that time heartbeats wait behind the entry, so the followers answer none. This must not be mistaken for a failure. So before such
 //! an entry, the leader sends a heartbeat that reports a longer round trip. That raises the followers' election timeout
 //! ([`crate::election`]). The leader does not step down over silent followers until the entry is committed or its time is up. Leases do not
 //! get longer: they count from answered heartbeats.
@@ -22,7 +22,7 @@ use crate::peer::Peer;
 use crate::time::clock::Now;
 
 /// The lowest expected speed of sending and syncing an entry: that of a slow disk that all nodes share.
-const BYTES_PER_MS: u64 = 32 << 10;
+pub(crate) const BYTES_PER_MS: u64 = 32 << 10;
 
 /// The longest time that is allowed for an entry of any size.
 const MAX_MS: u64 = 30_000;

@@ -1,6 +1,7 @@
 //! A Region's replica on this node: its fields, its inputs, and the work after each input. The operations are in the files below:
-//! `propose`, `read`, `ready`, `compact`.
+//! `propose`, `read`, `ready`, `persist`, `send`, `compact`.
 
+pub(crate) mod apply_lag;
 pub(crate) mod batching;
 pub(crate) mod commit_notices;
 pub(crate) mod compact;
@@ -11,9 +12,12 @@ pub(crate) mod large;
 pub(crate) mod lease;
 pub(crate) mod levels;
 pub(crate) mod parked;
+pub(crate) mod persist;
 pub(crate) mod propose;
 pub(crate) mod read;
 pub(crate) mod ready;
+pub(crate) mod send;
+pub(crate) mod synced;
 pub(crate) mod timeline;
 
 use std::collections::VecDeque;
@@ -37,7 +41,7 @@ use crate::catch_up::CatchUps;
 use crate::catch_up::throttle::Throttle;
 use crate::catch_up::transfer::Transfers;
 use crate::config::PeerConfig;
-use crate::election::disk::{Disks, Unsaved};
+use crate::election::disk::Disks;
 use crate::election::lost_tail::LostTail;
 use crate::election::priority::Priorities;
 use crate::election::{Election, ElectionContext};
@@ -49,6 +53,7 @@ use crate::membership::live_members::LiveMembers;
 use crate::membership::roles::Roles;
 use crate::membership::{Members, PendingRemovals};
 use crate::memory_only::MemoryOnlyState;
+use crate::peer::apply_lag::ApplyLag;
 use crate::peer::batching::Batching;
 use crate::peer::commit_notices::CommitNotices;
 use crate::peer::compact::LogPin;
@@ -59,10 +64,12 @@ use crate::peer::large::InFlightLargeEntry;
 use crate::peer::lease::{Echoes, Lease};
 use crate::peer::levels::Levels;
 use crate::peer::parked::Parked;
+use crate::peer::persist::Unpersisted;
 use crate::peer::propose::PendingProposals;
 use crate::peer::read::PendingReads;
+use crate::peer::ready::DelayedSnapshot;
+use crate::peer::synced::Synced;
 use crate::peer::timeline::{Timeline, WritingTime};
-use crate::store::synced::Synced;
 use crate::time::LogicalTime;
 use crate::time::clock::Now;
 use crate::time::clocks::Clocks;
@@ -129,8 +136,9 @@ pub struct Peer {
     pub(crate) time: Arc<LogicalTime>,
     pub(crate) clocks: Clocks,
     pub(crate) applied: LogIndex,
-    /// A Ready that waits for room on the disk.
-    pub(crate) unsaved: Option<Unsaved>,
+    pub(crate) apply_lag: ApplyLag,
+    pub(crate) unpersisted: Unpersisted,
+    pub(crate) delayed_snapshot: Option<DelayedSnapshot>,
     pub(crate) stopped: bool,
     /// The members in the current configuration.
     pub(crate) members: Arc<Members>,
@@ -212,7 +220,9 @@ impl Peer {
             time: Arc::default(),
             clocks: Clocks::default(),
             applied,
-            unsaved: None,
+            apply_lag: ApplyLag::default(),
+            unpersisted: Unpersisted::default(),
+            delayed_snapshot: None,
             stopped: false,
             members: Arc::default(),
             roles: Roles::default(),
@@ -347,12 +357,9 @@ impl Peer {
         self.applied
     }
 
-    /// Makes the log durable at a clean shutdown. It must be the last call.
-    pub fn close(&mut self) -> storage::Result<()> {
-        if self.waits_for_room() {
-            return Err(storage::Error::Full);
-        }
-        self.raw.mut_store().close()
+    /// Stages the write that makes the log durable at a clean shutdown. Only the log writer may use the Peer afterwards.
+    pub fn close(&mut self) {
+        self.raw.mut_store().close();
     }
 
     /// Refuses everything from now on, and fails all waiting proposals and reads.
@@ -377,7 +384,11 @@ impl Peer {
             return;
         }
         self.tick_large_entry();
-        self.raw.tick();
+        self.election.disk_us = self.disks.own_us;
+        let waits_for_disk = self.must_delay_campaign();
+        if !waits_for_disk {
+            self.raw.tick();
+        }
         self.observe(now);
         self.tick_gap();
         self.tick_identity();
@@ -387,18 +398,19 @@ impl Peer {
             self.tick_catch_ups(now);
         }
         self.tick_transfers(now);
+        self.tick_apply_lag(now);
         self.tick_throttle(now);
-        if self.waits_for_room() {
+        if self.is_stalled() {
             // Send nothing. A leader then reaches no follower and steps down, and a candidate asks for no votes.
             self.raw.raft.msgs.clear();
-        } else if self.may_campaign() {
-            self.campaign_if_due(now);
-        } else {
+        } else if !self.may_campaign() {
             self.withhold_candidacy();
+        } else if !waits_for_disk {
+            self.campaign_if_due(now);
         }
-        if self
-            .stale_deadline_ns
-            .is_some_and(|deadline| now.monotonic_ns >= deadline)
+        // A stalled Peer applies nothing, so it would never learn the outcomes.
+        if (self.stale_deadline_ns)
+            .is_some_and(|deadline| now.monotonic_ns >= deadline || self.is_stalled())
         {
             self.stale_deadline_ns = None;
             self.give_up_stale();
@@ -474,9 +486,9 @@ impl Peer {
         if !self.may_hear(sender, conf_ver) {
             return StepResult::Ignored("from a node that is not a member");
         }
-        // Raft must not append while a Ready is unsaved, and a Peer that cannot persist has nothing to acknowledge.
-        if self.waits_for_room() && kind != MessageType::MsgHeartbeat {
-            return StepResult::Ignored("while the disk is full");
+        // A Peer that cannot persist has nothing to acknowledge, and entries would pile up in its memory.
+        if self.is_stalled() && kind != MessageType::MsgHeartbeat {
+            return StepResult::Ignored("while the disk is full or hangs");
         }
         if !self.knows_members() && asks_for_a_vote(kind) {
             return StepResult::Ignored("that asks for a vote, before this node knows the members");
@@ -559,6 +571,7 @@ impl Peer {
                 );
                 self.priorities.record(sender, message.leader_priority);
                 self.levels.record(sender, message.executes_level);
+                self.apply_lag.record(sender, message.apply_lag_ms);
                 self.notices.record(sender, message.has_listeners);
                 self.disks
                     .record(sender, message.persist_us, message.disk_low);
@@ -700,6 +713,7 @@ impl Peer {
             self.synced.on_lead();
             self.lost_tail.on_lead(seen.term);
             self.levels.on_lead();
+            self.apply_lag.on_lead();
             self.live_members.on_lead(self.config.store);
             self.inherit_catch_ups(now);
         } else if seen.role != StateRole::Leader && before.role == StateRole::Leader {

@@ -22,6 +22,7 @@ use crate::apply::Callback;
 use crate::config::MAX_ENTRY_BYTES;
 use crate::election::disk::DiskRoom;
 use crate::error::{Error, Result};
+use crate::log_writer::SLOW_WRITE_US;
 use crate::peer::parked::is_removal;
 use crate::peer::timeline::Timeline;
 use crate::peer::{Peer, UncommittedEntry, mix};
@@ -103,8 +104,12 @@ pub enum Upkeep {
 }
 
 /// With this many uncommitted entries, proposals wait to share the next entry. Two are enough: one makes its round trip while the
-/// other gathers. A single node is never delayed by this, because its entries are committed when its own fsync returns.
+/// other gathers. An entry counts until it is both committed and in this leader's own log.
 const MAX_GROUPS_IN_FLIGHT: u64 = 2;
+
+/// The limit while the log writer works in the background. All entries that arrive during one write share the next one, so a proposal that
+/// waits here would miss that write.
+const MAX_GROUPS_ON_SLOW_DISK: u64 = 16;
 
 /// Once this many bytes are pending, they are proposed without waiting for a commit.
 const GROUP_BYTES: usize = 64 << 10;
@@ -179,9 +184,14 @@ impl Peer {
             return;
         }
         let log = &self.raw.raft.raft_log;
-        let in_flight = log.last_index() - log.committed;
+        let in_flight = log.last_index() - log.committed.min(log.persisted);
+        let limit = match self.waits_for_disk() && self.disks.own_us >= SLOW_WRITE_US {
+            true => MAX_GROUPS_ON_SLOW_DISK,
+            false => MAX_GROUPS_IN_FLIGHT,
+        };
         if self.is_leader()
-            && in_flight >= MAX_GROUPS_IN_FLIGHT
+            && !self.is_stalled()
+            && in_flight >= limit
             && self.pending_proposals.bytes < GROUP_BYTES
         {
             return;
@@ -353,6 +363,9 @@ impl Peer {
         // Deletions are still allowed when room is low. `client::gates` refuses the other writes.
         if self.room() == DiskRoom::None {
             return Err(Error::Full);
+        }
+        if self.is_stalled() {
+            return Err(Error::NotLeader { leader: None });
         }
         Ok(())
     }

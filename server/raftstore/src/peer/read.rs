@@ -131,6 +131,10 @@ impl Peer {
         }
         self.batching.on_read(self.last_tick_ns);
         self.commit_awaited();
+        if self.is_stalled() && !self.is_leader() {
+            // It can neither ask the leader, nor apply further entries.
+            return self.reads.fail_all(&Error::NotLeader { leader: None });
+        }
         // A removed member remembers its last leader for ever.
         if self.leader_store().is_none() || self.members().excludes(self.config.store) {
             let committed = LogIndex(if self.storage().lacks_keys() {

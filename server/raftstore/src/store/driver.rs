@@ -1,4 +1,4 @@
-//! Drives one Region's Peer: passes it the incoming events and carries out its decisions. [`crate::store::drivers`] says when.
+//! Drives one Region's Peer: passes it the incoming events and carries out its decisions. [`crate::store::event_loop`] says when.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,18 +14,19 @@ use storage::proto::command::RaftMessage;
 use storage::snapshot::SnapshotSource;
 use tokio::sync::watch;
 
-use crate::apply::{Applied, ApplyMessage, ApplyTask};
-use crate::election::disk::Volume;
-use crate::time::clock::{Now, monotonic_ns};
-
 use crate::apply::executor::{DriverThread, Executor};
+use crate::apply::{Applied, ApplyMessage, ApplyReport, ApplyTask};
+use crate::config::StoreOptions;
+use crate::fatal::{fatal, refuse_to_serve};
 use crate::peer::propose::{Proposal, Upkeep};
 use crate::peer::ready::Outbox;
 use crate::peer::{Peer, StepResult};
+use crate::store::StoreTransport;
+use crate::store::disk_watch::Volume;
 use crate::store::inbox::StoreMessage;
 use crate::store::router::RaftRouter;
 use crate::store::timers::{MAX_SLEEP, Rest};
-use crate::store::{StoreOptions, StoreTransport, fatal, refuse_to_serve};
+use crate::time::clock::Now;
 use crate::time::expiry::{ExpiryPace, MAX_EXPIRED_KEYS};
 
 /// The Peer's output in production.
@@ -35,9 +36,17 @@ pub(crate) struct DriverOutbox {
     pub(crate) transport: Arc<dyn StoreTransport>,
     pub(crate) stats: Arc<Stats>,
     pub(crate) executor: Executor,
+    /// The committed entries of the current Ready. They are executed after the messages of all Regions have left.
+    pub(crate) committed: Option<ApplyTask>,
 }
 
 impl DriverOutbox {
+    /// Records how long it took to write and sync the log.
+    pub(crate) fn note_fsync(&self, took_ns: u64) {
+        let took = Duration::from_nanos(took_ns);
+        self.stats.events.record(LatencyEvent::Fsync, took);
+    }
+
     fn to(&self, message: &RaftMessage) -> Option<StoreId> {
         message
             .to_peer
@@ -65,17 +74,8 @@ impl Outbox for DriverOutbox {
     }
 
     fn apply(&mut self, task: ApplyTask) {
-        self.executor.execute(task);
-    }
-
-    fn clock_ns(&self) -> u64 {
-        monotonic_ns()
-    }
-
-    fn note_fsync(&self, took_ns: u64) {
-        self.stats
-            .events
-            .record(LatencyEvent::Fsync, Duration::from_nanos(took_ns));
+        let earlier = self.committed.replace(task);
+        assert!(earlier.is_none(), "a task is executed after its Ready");
     }
 
     fn quiesce(&mut self) {
@@ -156,6 +156,10 @@ impl Driver {
 
     /// Called after a Ready may have been handled.
     pub(crate) fn after_ready(&mut self) {
+        if let Some(task) = self.output.committed.take() {
+            let _named = self.named();
+            self.output.executor.execute(task);
+        }
         self.publish_members();
         self.report_applied();
     }
@@ -171,13 +175,17 @@ impl Driver {
         }
     }
 
+    /// Handles one Ready. Returns false if there was none. Call [`Self::after_ready`] next.
+    pub(crate) fn handle_ready(&mut self, now: Now) -> bool {
+        let _named = self.named();
+        let handled = self.peer.handle_raft_ready(now, &mut self.output);
+        handled.unwrap_or_else(|error| fatal("cannot persist the Raft log", &error))
+    }
+
     /// Handles the Ready that brings a snapshot, away from the store thread.
     pub(crate) fn install(&mut self) {
-        let _named = self.named();
         self.peer.synced.miss_sync();
-        if let Err(error) = self.peer.handle_raft_ready(Now::read(), &mut self.output) {
-            fatal("cannot persist the Raft log", &error);
-        }
+        self.handle_ready(Now::read());
         self.after_ready();
     }
 
@@ -212,12 +220,14 @@ impl Driver {
                 StoreMessage::Gone(store) => self.peer.report_gone(store),
                 StoreMessage::BarBootstrap(by, is_barred) => self.peer.bar_bootstrap(by, is_barred),
                 StoreMessage::SnapshotSent { to, ok } => self.peer.report_snapshot(to, ok),
-                StoreMessage::Applied(applied) => {
+                StoreMessage::Worker(ApplyReport::Applied(applied)) => {
                     self.output.executor.reported();
                     self.on_reported(applied, now);
                 }
-                StoreMessage::AppliedSome(applied) => self.on_reported(applied, now),
-                StoreMessage::Checkpointed(index) => {
+                StoreMessage::Worker(ApplyReport::AppliedSome(applied)) => {
+                    self.on_reported(applied, now)
+                }
+                StoreMessage::Worker(ApplyReport::Checkpointed(index)) => {
                     self.router
                         .checkpointed_ms
                         .store(now.wall_ms, Ordering::Relaxed);
@@ -245,8 +255,10 @@ impl Driver {
         goes_on
     }
 
-    pub(crate) fn tick(&mut self, now: Now) {
+    /// `write_wait_ms` is how long the current write of the log is overdue.
+    pub(crate) fn tick(&mut self, write_wait_ms: u64, now: Now) {
         let _named = self.named();
+        self.watch_for_hang(write_wait_ms);
         self.allow_postponing(false);
         self.peer.note_listeners(self.machine.has_listeners());
         self.peer
@@ -321,11 +333,7 @@ impl Driver {
 
     fn stop(&mut self) {
         self.peer.stop();
-        if let Err(error) = self.peer.close() {
-            tracing::warn!(
-                "cannot close the Raft log cleanly; the next start will recover it: {error}"
-            );
-        }
+        self.peer.close();
         self.leader_tx.send_replace(None);
         for member in &self.peer.members().list {
             self.output.stop_snapshot(member.store);

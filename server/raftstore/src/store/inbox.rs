@@ -9,10 +9,10 @@ use storage::peer_storage::LargeEntry;
 use storage::proto::command::RaftMessage;
 use storage::snapshot::ReceivedSnapshot;
 
-use crate::apply::{Applied, ReadCallback};
+use crate::apply::{ApplyReport, ReadCallback};
 use crate::peer::propose::Proposal;
+use crate::queue::MpscQueue;
 use crate::store::drivers::WakeReason;
-use crate::store::queue::MpscQueue;
 
 /// The most messages from other nodes that may wait. Further ones are dropped, and Raft sends them again.
 const MAX_WAITING_RAFT_MESSAGES: usize = 16 << 10;
@@ -38,11 +38,7 @@ pub(crate) enum StoreMessage {
         to: StoreId,
         ok: bool,
     },
-    /// The apply worker has executed a task; `None` if the task was empty.
-    Applied(Option<Applied>),
-    /// The apply worker has executed the first entries of a task, and will continue it.
-    AppliedSome(Option<Applied>),
-    Checkpointed(LogIndex),
+    Worker(ApplyReport),
     Transfer(StoreId),
     /// A client waits until the logs are synced up to this index.
     WantSynced(LogIndex),

@@ -1,16 +1,18 @@
 //! The running Raft core: starts the store thread, and each Region's apply worker and checkpoint thread, and stops them.
 
+pub(crate) mod disk_watch;
 pub(crate) mod driver;
 pub(crate) mod drivers;
+pub(crate) mod event_loop;
 pub(crate) mod inbox;
-pub(crate) mod queue;
+pub(crate) mod log_sync;
 pub(crate) mod router;
-pub(crate) mod synced;
+pub(crate) mod standby;
 pub(crate) mod timers;
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Once, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -19,7 +21,7 @@ use parking_lot::RwLock;
 use state_machine::Machine;
 use storage::engine::Engine;
 use storage::engine::reserve::Reserve;
-use storage::ids::{FIRST_REGION, RegionId, StoreId};
+use storage::ids::{RegionId, StoreId};
 use storage::peer_storage::PeerStorage;
 use storage::proto::command::{RaftMessage, SnapshotArrival};
 use storage::snapshot::SnapshotSource;
@@ -30,39 +32,25 @@ use crate::apply::checkpoint;
 use crate::apply::executor::{ApplyProgress, Executor};
 use crate::apply::idle::IdleWatch;
 use crate::apply::loader::Loader;
+use crate::apply::read_ahead::ApplyReadAhead;
 use crate::apply::{ApplyMessage, ApplyWorker, CheckpointWaiters, OpenDataset};
-use crate::config::PeerConfig;
-use crate::election::disk::Volume;
+use crate::config::{PeerConfig, StoreOptions};
 use crate::logger::region_span;
 use crate::membership::Members;
 use crate::peer::Peer;
-use crate::peer::compact::LogPin;
 use crate::peer::lease::Lease;
+use crate::queue::MpscQueue;
+use crate::store::disk_watch::Volume;
 use crate::store::driver::{Driver, DriverOutbox};
-use crate::store::drivers::{DriverLock, StoreLoop, WakeReason};
+use crate::store::drivers::{DriverLock, WakeReason};
+use crate::store::event_loop::EventLoop;
 use crate::store::inbox::{Inbox, StoreMessage};
-use crate::store::queue::MpscQueue;
 use crate::store::router::RaftRouter;
 use crate::store::timers::Rest;
+use crate::threads::spawn_for;
 use crate::time::LogicalTime;
 use crate::time::clock::Now;
 use crate::time::expiry::ExpiryPace;
-
-/// How a Region's driver and workers run.
-#[derive(Clone)]
-pub struct StoreOptions {
-    /// The space reserved on the data directory's file system. It also tracks the free space there.
-    pub reserve: Arc<Reserve>,
-    /// Bytes of the write set at which a checkpoint starts.
-    pub checkpoint_bytes: usize,
-    /// Age of the write set at which a checkpoint starts.
-    pub checkpoint_interval: Duration,
-
-    /// Whether the leader removes expired keys on its own; shared with DEBUG SET-ACTIVE-EXPIRE.
-    pub active_expire: Arc<AtomicBool>,
-    /// Keeps entries in the log for backups, if backups are enabled.
-    pub log_pin: Option<LogPin>,
-}
 
 /// The store thread's interface to the network. No method may block.
 pub trait StoreTransport: Send + Sync + 'static {
@@ -84,7 +72,7 @@ pub struct StoreThread {
     time: Arc<LogicalTime>,
     budget: Arc<ApplyBudget>,
     transport: Arc<dyn StoreTransport>,
-    thread: JoinHandle<()>,
+    threads: [JoinHandle<()>; 2],
 }
 
 /// One Region's part of the running Raft core: its router and its worker threads.
@@ -97,38 +85,6 @@ pub struct RegionThreads {
     driven: Receiver<()>,
 }
 
-static ON_DAMAGE: OnceLock<Box<dyn Fn() + Send + Sync>> = OnceLock::new();
-
-/// Sets the function that [`fatal`] calls if this node's data is damaged. Only the first call has an effect.
-pub fn on_damage(record: impl Fn() + Send + Sync + 'static) {
-    ON_DAMAGE.get_or_init(|| Box::new(record));
-}
-
-/// Logs the error and aborts the process. After a failed write or apply, serving on would break a promise already made.
-pub fn fatal(what: &str, error: &storage::Error) -> ! {
-    let advice = match error {
-        storage::Error::Corrupt { .. } => "Its files cannot be trusted any more",
-        _ => "Check the disk, then start it again",
-    };
-    tracing::error!(
-        "{what}: {error}. This node stops: acknowledged writes are safe in the log of a majority. {advice}"
-    );
-    if let (storage::Error::Corrupt { .. }, Some(record)) = (error, ON_DAMAGE.get()) {
-        // Several threads may find the damage, and none may abort while another one records it.
-        static RECORDED: Once = Once::new();
-        RECORDED.call_once(record);
-    }
-    eprintln!("tinykv-server: fatal: {what}: {error}");
-    std::process::abort();
-}
-
-/// Logs the reason and exits. For a node that must not take part in the cluster, and has nothing left to save.
-pub fn refuse_to_serve(reason: &str) -> ! {
-    tracing::error!("cannot serve: {reason}");
-    eprintln!("tinykv-server: {reason}");
-    std::process::exit(1);
-}
-
 impl StoreThread {
     /// Starts the store thread, without Regions. With a `sync_interval`, it makes `raft` durable in the background that often.
     pub fn start(
@@ -138,22 +94,24 @@ impl StoreThread {
         sync_interval: Option<Duration>,
         transport: Arc<dyn StoreTransport>,
     ) -> std::io::Result<Self> {
-        let driver_lock = Arc::<DriverLock>::default();
-        let rounds = StoreLoop::new(Arc::clone(&driver_lock), raft, reserve, tick, sync_interval);
+        let driver_lock = Arc::new(DriverLock::new(raft));
+        let event_loop = EventLoop::new(Arc::clone(&driver_lock), reserve, tick, sync_interval)?;
         Ok(Self {
             driver_lock,
             time: Arc::default(),
             budget: Arc::default(),
             transport,
-            thread: spawn("store", move || rounds.run())?,
+            threads: event_loop.start()?,
         })
     }
 
     /// Ends the thread. Stop all its Regions first.
     pub fn stop(self) {
         self.driver_lock.calls.push(WakeReason::Stop);
-        if self.thread.join().is_err() {
-            tracing::error!("the store thread panicked");
+        for thread in self.threads {
+            if thread.join().is_err() {
+                tracing::error!("the store thread panicked");
+            }
         }
     }
 
@@ -199,7 +157,7 @@ impl StoreThread {
             machine: machine.clone(),
             open,
             inbox: Arc::clone(&apply),
-            store: inbox,
+            report: Box::new(move |report| inbox.push(StoreMessage::Worker(report))),
             checkpoints,
             options: options.clone(),
             checkpointing: false,
@@ -216,6 +174,7 @@ impl StoreThread {
             last_load: Instant::now(),
             budget: self.budget.join(&machine, &apply, &options.reserve),
             loader: Loader::default(),
+            read_ahead: ApplyReadAhead::new(Arc::clone(&engines.kv)),
             idle_watch: IdleWatch::new(Instant::now()),
             delayed: VecDeque::new(),
         };
@@ -250,6 +209,7 @@ impl StoreThread {
                 transport: Arc::clone(&self.transport),
                 stats: Arc::clone(machine.stats()),
                 executor: Executor::new(machine, apply, progress),
+                committed: None,
             },
         });
         self.driver_lock.calls.push(WakeReason::Drive(driver));
@@ -272,7 +232,7 @@ impl RegionThreads {
     pub fn stop(mut self) {
         drop(self.running);
         self.router.inbox.push(StoreMessage::Stop);
-        // Nothing is ever sent: this returns when the driver is dropped.
+        // Nothing is ever sent: this returns when the driver is dropped, after its last write.
         let _ = self.driven.recv();
         self.router.apply.push(ApplyMessage::Stop);
         for worker in self.workers.drain(..) {
@@ -282,27 +242,4 @@ impl RegionThreads {
         }
         self.router.apply.close();
     }
-}
-
-/// Starts a thread that names its Region, unless that is the Root.
-fn spawn_for(
-    region: RegionId,
-    name: &str,
-    run: impl FnOnce() + Send + 'static,
-) -> std::io::Result<JoinHandle<()>> {
-    match region {
-        FIRST_REGION => spawn(name, run),
-        _ => spawn(&format!("{name}-{region}"), move || {
-            region_span(region).in_scope(run)
-        }),
-    }
-}
-
-pub(crate) fn spawn(
-    name: &str,
-    run: impl FnOnce() + Send + 'static,
-) -> std::io::Result<JoinHandle<()>> {
-    std::thread::Builder::new()
-        .name(name.to_string())
-        .spawn(run)
 }

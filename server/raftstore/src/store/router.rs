@@ -15,10 +15,10 @@ use crate::error::Error;
 use crate::peer::compact::LogPin;
 use crate::peer::lease::Lease;
 use crate::peer::propose::Proposal;
+use crate::queue::MpscQueue;
 use crate::status::{Leadership, Status};
 use crate::store::drivers::{DriverLock, Groups};
 use crate::store::inbox::{Inbox, StoreMessage};
-use crate::store::queue::MpscQueue;
 use crate::time::LogicalTime;
 
 /// A cheap handle to one Region's Peer. Clones share it.
@@ -125,6 +125,11 @@ impl RaftRouter {
     /// Whether this node leads and may propose only deletions, because its disk or the disks of a majority are nearly full.
     pub fn is_low_on_disk(&self) -> bool {
         self.disk_low.load(Ordering::Relaxed)
+    }
+
+    /// See [`Status::disk_hang_ms`].
+    pub fn disk_hang_ms(&self) -> u64 {
+        self.status.read().disk_hang_ms
     }
 
     /// The leader's lease. Check [`Lease::is_valid`] after a read and before answering it.

@@ -160,7 +160,8 @@ impl Peer {
             && self.reads.is_empty()
             && self.catch_ups.is_empty()
             && !(self.is_leader() && self.is_changing())
-            && !self.waits_for_room()
+            && self.storage().is_written()
+            && !self.is_stalled()
     }
 
     /// The ticks before a leader's next heartbeat. On a follower: until a resting leader's heartbeat is overdue, long before any election.

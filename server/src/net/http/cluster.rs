@@ -26,13 +26,13 @@ pub(super) fn totals(shared: &Shared, overview: Option<&Overview>) -> Value {
         .regions
         .each()
         .iter()
-        .map(|it| it.disk_bytes().0)
+        .map(|it| it.data_disk_bytes())
         .sum();
     json!({
         "keys": keys,
         "memory": memory,
         "maxmemory": shared.store.config.load().maxmemory_bytes,
-        "disk": records_bytes + root.disk_bytes().1,
+        "disk": records_bytes + root.log_disk_bytes(),
         "freeDisk": shared.store.reserve.headroom_bytes(),
     })
 }

@@ -43,6 +43,11 @@ async fn ready(shared: &Shared) -> ProbeResult {
     if shared.regions.was_removed() {
         return Err("this node was removed from the cluster".to_owned());
     }
+    if let hang_ms @ 1.. = shared.regions.disk_hang_ms() {
+        return Err(format!(
+            "the disk has not completed a request for {hang_ms} ms"
+        ));
+    }
     let how = ready_in_all(shared).await?;
     match shared.regions.has_built_first_indexes() {
         true => Ok(how),

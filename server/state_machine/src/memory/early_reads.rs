@@ -4,6 +4,7 @@ use bytes::Bytes;
 use keyspace::dataset::{Dataset, EarlyReads};
 use keyspace::types::Limits;
 use prost::Message;
+use storage::ids::DbIndex;
 use storage::proto::command::{RaftCmdRequest, Request};
 
 use crate::call::Call;
@@ -17,11 +18,11 @@ impl Machine {
         entry: Option<&RaftCmdRequest>,
         execute: impl FnOnce(&mut Dataset) -> R,
     ) -> R {
-        let early = entry.filter(|_| self.may_be_cold()).and_then(|entry| {
+        let early = entry.filter(|_| self.may_be_cold()).map(|entry| {
             let dataset = self.dataset.read();
             let early = dataset.early_reads();
-            // Errors are ignored: the entry meets the same error if it needs that record.
-            read_entry(&dataset, &early, entry).is_ok().then_some(early)
+            KeyReader::new(&dataset, &early).read_entry(entry);
+            early
         });
         self.change().with_early_reads(early, execute)
     }
@@ -43,41 +44,71 @@ impl Machine {
     }
 }
 
-fn read_entry(
-    dataset: &Dataset,
-    early: &EarlyReads,
-    entry: &RaftCmdRequest,
-) -> storage::Result<()> {
-    let limits = entry.header.as_ref().map(Limits::of).unwrap_or_default();
-    for expired in entry.delete_expired.iter().flat_map(|all| &all.keys) {
-        let key = (database(expired.db)?, &expired.key[..]);
-        dataset.read_early(early, key, || None, &limits)?;
-    }
-    for request in &entry.requests {
-        for evicted in &request.evicted {
-            let key = (database(evicted.db)?, &evicted.key[..]);
-            dataset.read_early(early, key, || None, &limits)?;
+/// Reads the cold keys that commands name, and the parts of their collections that the commands need.
+///
+/// It ignores errors. A command meets the same error if it needs that record, and in read-ahead an error is only a cache miss.
+pub struct KeyReader<'a> {
+    dataset: &'a Dataset,
+    cache: &'a EarlyReads,
+    limits: Limits,
+}
+
+impl<'a> KeyReader<'a> {
+    pub(super) fn new(dataset: &'a Dataset, cache: &'a EarlyReads) -> Self {
+        Self {
+            dataset,
+            cache,
+            limits: Limits::default(),
         }
-        let db = database(request.db)?;
-        for args in framing::iter(&request.commands) {
-            let args = args?;
+    }
+
+    /// Reads for everything in an entry.
+    pub fn read_entry(&mut self, entry: &RaftCmdRequest) {
+        self.limits = entry.header.as_ref().map(Limits::of).unwrap_or_default();
+        for expired in entry.delete_expired.iter().flat_map(|all| &all.keys) {
+            self.read_key(expired.db, &expired.key);
+        }
+        for request in &entry.requests {
+            for evicted in &request.evicted {
+                self.read_key(evicted.db, &evicted.key);
+            }
+            self.read_request(request);
+        }
+    }
+
+    /// Reads for the commands of a request.
+    pub fn read_request(&self, request: &Request) {
+        let Ok(db) = database(request.db) else {
+            return;
+        };
+        for args in framing::iter(&request.commands).map_while(Result::ok) {
             // A primary also sends SELECT and PUBLISH.
-            let Some(call) = Call::find(&args) else {
-                continue;
-            };
-            // Most keys are in memory or small, and no part of them is read.
-            let mut needs = None;
-            for key in call.keys() {
-                let need = || {
-                    let needs = needs.get_or_insert_with(|| call.command.needs(&args, &limits));
-                    let mut needs = needs.iter().flatten();
-                    needs.find(|need| need.key == key).cloned()
-                };
-                dataset.read_early(early, (db, key), need, &limits)?;
+            if let Some(call) = Call::find(&args) {
+                self.read_call(db, call);
             }
         }
     }
-    Ok(())
+
+    /// Reads for one command.
+    pub fn read_call(&self, db: DbIndex, call: Call<'_>) {
+        // Most keys are in memory or small, and no part of them is read.
+        let mut needs = None;
+        for key in call.keys() {
+            let need = || {
+                let needs =
+                    needs.get_or_insert_with(|| call.command.needs(call.args, &self.limits));
+                let mut needs = needs.iter().flatten();
+                needs.find(|need| need.key == key).cloned()
+            };
+            let _ = (self.dataset).read_early(self.cache, (db, key), need, &self.limits);
+        }
+    }
+
+    fn read_key(&self, db: u32, key: &[u8]) {
+        if let Ok(db) = database(db) {
+            let _ = (self.dataset).read_early(self.cache, (db, key), || None, &self.limits);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -6,3 +6,4 @@ pub(crate) mod early_reads;
 pub(crate) mod evictor;
 pub(crate) mod loading;
 pub(crate) mod pressure;
+pub(crate) mod read_ahead;

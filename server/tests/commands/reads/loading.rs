@@ -98,7 +98,7 @@ fn reads_until_loaded(replica: &Replica, read: &str, most: usize) -> Option<usiz
         let reply = replica.read(0, NOW_MS, Call::find(&args).unwrap());
         assert!(!reply.starts_with(b"-"), "{read}: {reply:?}");
         let mut dataset = replica.machine.change();
-        dataset.promote(1).unwrap();
+        dataset.promote(1, false).unwrap();
         if let Some(load) = dataset.next_load().unwrap() {
             assert!(load.fits_free_memory(), "{read}");
             let loaded = load.read(|_| ()).unwrap().expect("it fits");

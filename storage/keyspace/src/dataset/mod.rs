@@ -90,7 +90,7 @@ pub use check::{CheckCursor, Checked};
 pub use checkpoint::cleanup::{Cleanup, CleanupDone};
 pub use checkpoint::write_set::{Indexes, SearchIndex};
 pub use checkpoint::{Checkpoint, CheckpointDone, FlushedRecords};
-pub use cold::early_reads::EarlyReads;
+pub use cold::early_reads::{CacheMiss, EarlyReads};
 pub use cold::fetching::{Fetch, Fetched, UnreadKey};
 pub use cold::loading::{ChangedElements, CollectionLoad, LoadId, LoadOutcome, Loaded};
 pub use cold::looking_ahead::ColdKeys;

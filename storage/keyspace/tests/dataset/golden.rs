@@ -155,7 +155,7 @@ impl Script {
             "promote" => {
                 return Ok(format!(
                     "promoted={}",
-                    self.bench.dataset.promote(number as usize)?
+                    self.bench.dataset.promote(number as usize, false)?
                 ));
             }
             "expired" => {

@@ -263,7 +263,7 @@ fn frequently_used_collections_are_loaded_again() {
         if let Some(load) = bench.dataset.next_load().unwrap() {
             break load;
         }
-        bench.dataset.promote(1).unwrap();
+        bench.dataset.promote(1, false).unwrap();
         let mut view = bench.view(0);
         let selection = selection[uses % 2].clone();
         view.focus(
@@ -293,7 +293,7 @@ fn frequently_used_collections_are_loaded_again() {
         view.focus([KeyNeed::new(b"set", [])], seed);
         view.lookup(b"set").unwrap();
     }
-    assert_eq!(small.dataset.promote(1).unwrap(), 0);
+    assert_eq!(small.dataset.promote(1, false).unwrap(), 0);
     assert!(small.dataset.next_load().unwrap().is_none());
 }
 
@@ -335,7 +335,7 @@ fn few_long_elements_are_not_loaded_under_the_lock() {
         view.focus([KeyNeed::new(b"long", [])], seed);
         view.lookup(b"long").unwrap();
         drop(view);
-        bench.dataset.promote(1).unwrap();
+        bench.dataset.promote(1, false).unwrap();
         bench.dataset.next_load().unwrap()
     };
     let load = (0..10_000).find_map(use_once).expect("it is used much");

@@ -533,7 +533,7 @@ impl World {
                 self.bench.dataset.load_next(budget).unwrap();
             }
             Op::Promote => {
-                self.bench.dataset.promote(8).unwrap();
+                self.bench.dataset.promote(8, false).unwrap();
             }
             Op::CleanUp => self.clean_up(),
             Op::Reopen => {

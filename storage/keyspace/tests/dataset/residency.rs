@@ -145,7 +145,7 @@ fn a_frequently_used_cold_key_is_promoted_once() {
     let uses = (1..1000).find(|_| {
         assert!(bench.get(0, &key(7)).is_some());
         let read = engine.gets.load(Ordering::Relaxed);
-        let is_promoted = bench.dataset.promote(100).unwrap() > 0;
+        let is_promoted = bench.dataset.promote(100, false).unwrap() > 0;
         assert_eq!(
             engine.gets.load(Ordering::Relaxed),
             read,
@@ -186,7 +186,7 @@ fn a_promotion_does_not_restore_a_stale_value() {
                 bench.checkpoint();
                 bench.dataset.drop_all_clean();
             }
-            assert!(bench.dataset.promote(100).unwrap() > 0);
+            assert!(bench.dataset.promote(100, false).unwrap() > 0);
             assert_eq!(bench.get(0, b"{a}read").as_deref(), expected);
         }
     }
@@ -259,7 +259,7 @@ fn a_cold_key_used_once_stays_on_disk() {
     for n in 0..8000 {
         assert!(bench.get(0, &key(n)).is_some());
     }
-    while bench.dataset.promote(1000).unwrap() > 0 {}
+    while bench.dataset.promote(1000, false).unwrap() > 0 {}
     let loaded = bench.dataset.stats().resident;
     assert!((800..1200).contains(&loaded), "{loaded} of 8000");
     let uses = (1..5000).find(|n| {
@@ -268,7 +268,7 @@ fn a_cold_key_used_once_stays_on_disk() {
         view.focus([KeyNeed::new(b"hash", [&field[..]])], 0);
         assert!(view.lookup(b"hash").unwrap().is_some());
         drop(view);
-        bench.dataset.promote(1).unwrap() > 0
+        bench.dataset.promote(1, false).unwrap() > 0
     });
     assert!(uses.is_some_and(|uses| uses > 8), "{uses:?}");
     assert_eq!(bench.dataset.stats().resident, loaded + 1);
@@ -502,7 +502,7 @@ fn large_values_are_loaded_a_few_at_a_time() {
         for n in (0..60).cycle().take(6000) {
             assert!(bench.view(0).lookup(&key(n)).unwrap().is_some());
         }
-        assert_loads_in_slices(&mut bench.dataset, |it| it.promote(256).unwrap() > 0);
+        assert_loads_in_slices(&mut bench.dataset, |it| it.promote(256, false).unwrap() > 0);
     }
 }
 

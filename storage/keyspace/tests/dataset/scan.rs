@@ -89,7 +89,7 @@ fn stable_keys_are_returned_once_while_they_move_between_memory_and_disk() {
             3 => bench.set(&name(step * 7 % 3000), b"changed"),
             _ => {
                 assert!(bench.get(0, &name(step * 11 % 3000)).is_some());
-                bench.dataset.promote(10).unwrap();
+                bench.dataset.promote(10, false).unwrap();
             }
         });
     }

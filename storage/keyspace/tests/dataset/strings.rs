@@ -178,7 +178,7 @@ impl Replica {
                 self.bench.dataset.drop_all_clean();
             }
             Op::Load if self.is_moody => {
-                self.bench.dataset.promote(10).unwrap();
+                self.bench.dataset.promote(10, false).unwrap();
             }
             Op::DropClean | Op::Load => {}
         }

@@ -24,7 +24,7 @@ use crate::{Error, Result};
 const AHEAD_BYTES: u64 = 1 << 20;
 
 /// fjall creates a journal as a hole of this length. A journal of any other length ends with its last batch.
-const NEW_JOURNAL_BYTES: u64 = 64 << 20;
+pub(super) const NEW_JOURNAL_BYTES: u64 = 64 << 20;
 /// At a flush, fjall begins the next journal if more than this is written.
 const ROTATION_BYTES: u64 = 64_000_000;
 

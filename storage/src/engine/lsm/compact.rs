@@ -36,8 +36,11 @@ use crate::{Error, Result};
 const MOST_RUNS: usize = 128;
 /// While compactions fail, writes are refused from this many runs on. That leaves room for many checkpoints of deletions.
 const MANY_RUNS: usize = 32;
-/// While records are seldom read, a compaction waits for this many runs, or for `SELDOM_READ_BYTES` in them.
-const SELDOM_READ_RUNS: usize = 24;
+/// A compaction of the first level that would rewrite much for little gain waits for this many runs, at most.
+const POSTPONED_RUNS: usize = 24;
+/// All runs overlap the whole next level, which a compaction rewrites. So it waits until that level is at most this many times larger.
+const NEXT_LEVEL_RATIO: u64 = 2;
+/// While records are seldom read, a compaction waits for this many bytes in the first level.
 /// That is what the usual number of runs takes with checkpoints of the default size.
 const SELDOM_READ_BYTES: u64 = 512 << 20;
 /// An ingestion that knows the live data waits for a compaction once the first level, and the tables beyond twice that data,
@@ -350,24 +353,28 @@ impl CompactionWorker {
     /// compaction is postponed if its disk space would get ordinary writes refused.
     fn compact_levels(&self) -> fjall::Result<()> {
         let version = self.keyspace.tree.current_version();
+        let levels = version.iter_levels().map(|level| level.size());
+        let first_two: u64 = levels.filter(|bytes| *bytes > 0).take(2).sum();
+        let (runs, first_bytes) = (version.l0().run_count(), version.l0().size());
+        // Once the lookups have spent on the runs what their compaction takes, it is likely to pay.
+        let checked_bytes =
+            self.state.reads.load(Ordering::Relaxed) * runs as u64 * BYTES_PER_FILTER_CHECK;
+        let pays_for_reads = checked_bytes > first_two.max(reclaim::TABLE_BYTES);
+        let is_too_small = match self.state.is_seldom_read.load(Ordering::Relaxed) {
+            true => first_bytes < SELDOM_READ_BYTES,
+            false => !pays_for_reads && first_bytes * NEXT_LEVEL_RATIO < first_two - first_bytes,
+        };
         // With fewer runs than `L0_TABLES`, only the deeper levels can have work.
-        if self.state.is_seldom_read.load(Ordering::Relaxed)
-            && (usize::from(L0_TABLES)..SELDOM_READ_RUNS).contains(&version.l0().run_count())
+        if is_too_small
+            && (usize::from(L0_TABLES)..POSTPONED_RUNS).contains(&runs)
             && self.space.has_room_to_spare()
-            && version.l0().size() < SELDOM_READ_BYTES
         {
             return Ok(());
         }
-        let levels = version.iter_levels().map(|level| level.size());
-        let first_two: u64 = levels.filter(|bytes| *bytes > 0).take(2).sum();
-        if version.l0().run_count() < MANY_RUNS && self.space.should_delay_compaction(first_two) {
+        if runs < MANY_RUNS && self.space.should_delay_compaction(first_two) {
             return Ok(());
         }
-        let runs = version.l0().run_count();
-        // Once the lookups have spent on a few runs what their compaction takes, it is likely to pay.
-        let is_much_read = (2..usize::from(L0_TABLES)).contains(&runs)
-            && self.state.reads.load(Ordering::Relaxed) * runs as u64 * BYTES_PER_FILTER_CHECK
-                > first_two.max(reclaim::TABLE_BYTES);
+        let is_much_read = pays_for_reads && (2..usize::from(L0_TABLES)).contains(&runs);
         let next_level = (0..)
             .zip(version.iter_levels())
             .skip(1)
@@ -502,7 +509,7 @@ mod tests {
         engine.set_seldom_read(true);
         ingest(&engine, 0).unwrap();
         assert!(comes(|| runs(&engine) == 0), "the first run is only moved");
-        for number in 1..SELDOM_READ_RUNS {
+        for number in 1..POSTPONED_RUNS {
             ingest(&engine, number as u32).unwrap();
             assert_eq!(runs(&engine), number);
         }

@@ -15,7 +15,7 @@ use fjall::{AbstractTree, Database, UserKey};
 use lsm_tree::{InternalValue, SequenceNumberCounter, Table};
 use parking_lot::Mutex;
 
-use super::LsmView;
+use super::view::LsmView;
 use crate::engine::Scan;
 
 /// A step of a scan is slow from this time on. In tests every step is.

@@ -10,8 +10,7 @@
 //! - The thread asks the file system where the hole begins, and then writes the zeros. It does both under the lock that all of this
 //!   engine's journal writes take, so no write comes in between. It reads the range before filling it. If there is data, the file system's
 //!   answer was wrong, and the thread stops.
-//! - It never writes beyond the end of the file. A recovered journal is truncated to its contents, and fjall appends to it. Such a journal
-//!   has no hole and is left alone. The next journal has a hole again.
+//! - It never writes beyond the end of the file. fjall truncates a recovered journal to its contents, and `resume` restores the hole.
 //! - It runs only on file systems that are known to report holes correctly and to overwrite in place ([`FILE_SYSTEMS`]).
 
 use std::fs::{File, OpenOptions};

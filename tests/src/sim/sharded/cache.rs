@@ -95,7 +95,9 @@ impl Store {
         if dataset.is_to_load_more() {
             dataset.load_again();
             dataset.load_next(usize::MAX).expect("the engine works");
-            dataset.promote(usize::MAX).expect("the engine works");
+            dataset
+                .promote(usize::MAX, false)
+                .expect("the engine works");
         }
         let may_write = limits.resource() == Resource::Disk && !dataset.is_checkpointing();
         if may_write && let Some(cleanup) = dataset.next_cleanup() {

@@ -167,10 +167,12 @@ impl Store {
         self: &Rc<Self>,
         region: RegionId,
     ) -> Option<ShardCommandResult> {
+        let level = self.machine(FIRST_REGION)?.level();
+        let lags = |it: &state_machine::Machine| {
+            it.shard().catalog() < self.root().catalog() || it.level() < level
+        };
         self.inspect(region, |it| {
-            it.peer
-                .leader_store()
-                .filter(|_| it.machine.shard().catalog() < self.root().catalog())
+            it.peer.leader_store().filter(|_| lags(&it.machine))
         })??;
         let whole = self.machine(FIRST_REGION)?.dataset().read().whole_catalog();
         self.propose_shard_command(FIRST_REGION, Action::GetState(Empty {}), 0)

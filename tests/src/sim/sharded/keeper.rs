@@ -136,6 +136,7 @@ impl Store {
             }
             self.with_peer(region, |peer, _| peer.stop());
             machine.pending_requests().forget();
+            self.write_to_disk();
             self.replicas.borrow_mut().remove(&region);
             self.kept.borrow_mut().alive.remove(&region);
         }

@@ -10,7 +10,7 @@ use node::route::RemoteRegion;
 use node::route::coordinator::Coordinator;
 use node::route::sender::NodeView;
 use raftstore::clock::Now;
-use raftstore::{ApplyTask, Members, Outbox, Peer, Upkeep, handle_raft_readies};
+use raftstore::{ApplyTask, Members, Peer, Upkeep};
 use state_machine::Machine;
 use storage::engine::Durability;
 use storage::ids::{FIRST_REGION, RegionId, StoreId, Term};
@@ -210,7 +210,9 @@ impl Store {
             if self.scene.any(0..6) == 0 {
                 self.learn_owners();
             }
+            let wait_ms = self.node().log.writer.tick(tick_ns / 1_000_000);
             for region in self.regions() {
+                self.with_peer(region, |peer, _| peer.note_disk_wait(wait_ms));
                 self.with_peer(region, Peer::tick);
                 self.propose_expired(region);
                 // A new member waits for a snapshot that lists it.
@@ -275,6 +277,7 @@ impl Store {
             self.scene.rest_ms(0..1).await;
             let with_input = self.with_input.borrow().clone();
             self.handle_readies()?;
+            self.begin_write();
             for region in with_input.into_iter().filter(|region| self.leads(*region)) {
                 let term = self.inspect(region, |it| it.peer.term()).expect("it leads");
                 if self.announced.borrow_mut().insert(region, term) != Some(term) {
@@ -286,33 +289,23 @@ impl Store {
     }
 
     fn handle_readies(self: &Rc<Self>) -> storage::Result<()> {
-        let (with_input, mut replicas, disk_ns) = (
-            self.with_input.take(),
-            self.replicas.borrow_mut(),
-            self.node().disk_ns,
-        );
+        let (with_input, mut replicas) = (self.with_input.take(), self.replicas.borrow_mut());
         let each = replicas
             .iter_mut()
             .filter(|(region, _)| with_input.contains(region));
         let mut each: Vec<_> = each
-            .map(|(region, it)| {
-                (
-                    *region,
-                    it.tasks.is_empty(),
-                    it.collect(disk_ns, Sabotage::None),
-                )
+            .map(|(region, it)| (*region, it.tasks.is_empty(), it.collect(Sabotage::None)))
+            .collect();
+        let (outcome, now) = (self.node().log.outcome.take(), self.now());
+        let handled = self.scene.meter.charge(self.id, || {
+            each.iter_mut().try_for_each(|(_, _, (peer, out))| {
+                if let Some(outcome) = outcome {
+                    peer.on_persisted(outcome, now, out);
+                }
+                peer.flush_reads();
+                while peer.handle_raft_ready(now, out)? {}
+                Ok(())
             })
-            .collect();
-        let mut peers: Vec<_> = each
-            .iter_mut()
-            .map(|(_, _, (peer, out))| (&mut **peer, out as &mut dyn Outbox))
-            .collect();
-        peers.iter_mut().for_each(|(peer, _)| peer.flush_reads());
-        let (mut handled, now) = (Ok(true), self.now());
-        self.scene.meter.charge(self.id, || {
-            while matches!(handled, Ok(true)) {
-                handled = handle_raft_readies(&mut peers, now);
-            }
         });
         // Messages that were sent before the power failed still travel.
         for (region, was_idle, (peer, out)) in each {
@@ -330,7 +323,39 @@ impl Store {
                 self.spawn(|store| store.apply(region));
             }
         }
-        handled.map(drop)
+        handled
+    }
+
+    /// Begins the next commit of the log, which all Regions share. It reaches the disk later, and is reported later still.
+    fn begin_write(self: &Rc<Self>) {
+        let (mut replicas, now_ns) = (self.replicas.borrow_mut(), self.now().monotonic_ns);
+        let peers = replicas.values_mut().map(|replica| &mut replica.peer);
+        let log = &mut self.node().log;
+        let Some(commit) = log.writer.begin(peers, now_ns) else {
+            return;
+        };
+        log.in_flight = Some((commit, None));
+        self.spawn_on_disk(async |store| {
+            store.scene.rest_ms(0..1).await;
+            store.write_to_disk();
+            store.scene.rest_ms(0..1).await;
+            let now_ns = store.now().monotonic_ns;
+            store.node().log.finish(now_ns)?;
+            let replicas = store.replicas.borrow();
+            let waiting =
+                (replicas.iter()).filter(|(_, it)| it.peer.storage().has_write_in_flight());
+            (store.with_input.borrow_mut()).extend(waiting.map(|(region, _)| *region));
+            store.notifier.notify_one();
+            Ok(())
+        });
+    }
+
+    /// Lets the commit in flight reach the disk. That must happen before the log of one of its Regions is deleted.
+    pub(super) fn write_to_disk(&self) {
+        let raft = self.inspect(FIRST_REGION, |it| it.peer.storage().engines().raft.clone());
+        self.node()
+            .log
+            .write(&*raft.expect("every node has the Root"));
     }
 
     fn post(&self, region: RegionId, mut message: RaftMessage) {

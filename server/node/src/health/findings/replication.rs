@@ -11,6 +11,9 @@ use crate::services::Shared;
 /// Synchronised clocks differ by milliseconds.
 const CLOCKS_APART_MS: u64 = 1_000;
 
+/// An apply lag from which a member is reported. A long script can cause a shorter one.
+const APPLY_LAG_MS: u64 = 5_000;
+
 pub(super) fn of_replication(shared: &Shared) -> Vec<Finding> {
     if shared.regions.was_removed() {
         // Its knowledge of the other nodes is out of date.
@@ -27,6 +30,12 @@ pub(super) fn of_replication(shared: &Shared) -> Vec<Finding> {
             format!("Node {store} belongs to another cluster with the same configuration, so this node ignores it."),
             "Probably a majority of the nodes lost their disks, and bootstrapped a new cluster. To keep the old data, stop the new \
              nodes, and send RAFT.RECOVER to the node that has it. To discard it, replace that node.",
+        ));
+    }
+    if let hang_ms @ 1.. = shared.regions.disk_hang_ms() {
+        found.push(finding(
+            format!("The disk has not completed a request for {hang_ms} ms."),
+            "Check the volume and the kernel's log. The node resumes automatically when the disk responds.",
         ));
     }
     let is_placed = shared.regions.is_placed();
@@ -97,11 +106,22 @@ fn of_lag(status: &Status) -> Vec<Finding> {
             "If it does not catch up, check its disk and its network.",
         )
     });
+    let applying = (status.peers.iter()).filter(|it| it.active && it.apply_lag_ms >= APPLY_LAG_MS);
+    let applying = applying.map(|peer| {
+        finding(
+            format!(
+                "Node {} applies writes {} ms after their commit.",
+                peer.store, peer.apply_lag_ms
+            ),
+            "A failover to it would take longer. If that lasts, give its volume more IOPS, or raise maxmemory.",
+        )
+    });
     let catching_up = status.catching_up.iter().map(of_catching_up);
     slowed
         .into_iter()
         .chain(catching_up)
         .chain(behind)
+        .chain(applying)
         .collect()
 }
 

@@ -341,6 +341,7 @@ fn stats(facts: &InfoFacts, text: &mut Text) {
     text.field("tracking_total_items", tracking.items);
     text.field("tracking_total_prefixes", tracking.prefixes);
     text.field("total_error_replies", counters.error_replies);
+    text.field("log_lines_dropped", os::logging::dropped_lines());
     let failed_commands = facts
         .primary
         .as_ref()
@@ -512,6 +513,8 @@ fn raft(facts: &InfoFacts, text: &mut Text) {
     text.field("raft_last_index", raft.last_index);
     text.field("raft_commit_index", raft.commit_index);
     text.field("raft_applied_index", raft.applied_index);
+    text.field("raft_apply_lag_ms", raft.apply_lag_ms);
+    text.field("raft_disk_hang_ms", raft.disk_hang_ms);
     text.field("raft_checkpoint_index", raft.checkpoint_index);
     text.field("raft_synced_index", raft.synced_index);
     text.field("raft_checked_index", raft.checked_index);
@@ -531,13 +534,14 @@ fn raft(facts: &InfoFacts, text: &mut Text) {
     }
     for (number, peer) in raft.peers.iter().enumerate() {
         let value = format!(
-            "node={},match={},lag={},active={},voter={},snapshot={}",
+            "node={},match={},lag={},active={},voter={},snapshot={},apply_lag_ms={}",
             peer.store,
             peer.matched,
             raft.lag_of(peer),
             u8::from(peer.active),
             u8::from(peer.voter),
-            u8::from(peer.snapshot)
+            u8::from(peer.snapshot),
+            peer.apply_lag_ms
         );
         text.field(&format!("raft_peer{number}"), value);
     }

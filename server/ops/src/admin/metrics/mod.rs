@@ -38,6 +38,7 @@ const PLAIN: &[Plain] = &[
     ("clients_received_bytes_total", "Bytes received from clients.", |f| f.counters.net_input_bytes),
     ("clients_sent_bytes_total", "Bytes sent to clients.", |f| f.counters.net_output_bytes),
     ("access_denied_total", "Refused logins and commands.", |f| f.counters.acl_denials.iter().sum()),
+    ("log_lines_dropped_total", "Log lines that were dropped because the output was blocked.", |_| os::logging::dropped_lines()),
     ("memory_used_bytes", "Memory used by the data and by the buffers of clients.", InfoFacts::used_bytes),
     ("memory_resident_bytes", "Resident memory of the whole process.", |f| f.memory.resident_bytes),
     ("memory_limit_bytes", "The value of maxmemory; 0 means no limit.", |f| f.settings.maxmemory_bytes),
@@ -81,6 +82,7 @@ const PLAIN: &[Plain] = &[
     ("raft_last_index", "Index of the last entry of the log.", |f| f.raft.last_index.get()),
     ("raft_commit_index", "Index of the last entry that a majority has.", |f| f.raft.commit_index.get()),
     ("raft_applied_index", "Index of the last entry that was executed.", |f| f.raft.applied_index.get()),
+    ("raft_disk_hangs", "1 while a read or write of this node's disk does not return.", |f| f.rafts().any(|it| it.disk_hang_ms > 0).into()),
     ("raft_checkpoint_index", "Index of the last entry that is in a checkpoint.", |f| f.raft.checkpoint_index.get()),
     ("backup_problem", "1 while backups fail or are late.", |f| f.backups.problem.is_some().into()),
     ("backup_failures_total", "Failed attempts to save a backup or the log.", |f| f.backups.state.failures),
@@ -136,6 +138,12 @@ pub fn render(shared: &Shared) -> String {
     }
     text.family("cpu_seconds_total", "CPU time of the process.")
         .plain((facts.cpu.user + facts.cpu.system).as_secs_f64());
+    let apply_lag_ms = facts.rafts().map(|it| it.apply_lag_ms).max();
+    text.family(
+        "raft_apply_lag_seconds",
+        "How long this node's oldest committed entry has waited to be applied.",
+    )
+    .plain(apply_lag_ms.unwrap_or(0) as f64 / 1000.0);
     let commands = facts
         .commands
         .iter()
@@ -152,6 +160,14 @@ pub fn render(shared: &Shared) -> String {
     .by(
         "store",
         peers().map(|peer| (peer.store, facts.raft.lag_of(peer))),
+    );
+    text.family(
+        "raft_member_apply_lag_seconds",
+        "How long a member's oldest committed entry has waited to be applied. Only the leader reports it.",
+    )
+    .by(
+        "store",
+        peers().map(|peer| (peer.store, peer.apply_lag_ms as f64 / 1000.0)),
     );
     text.family(
         "raft_member_up",
@@ -177,10 +193,10 @@ pub fn render(shared: &Shared) -> String {
                 .regions
                 .each()
                 .iter()
-                .map(|region| region.disk_bytes().0)
+                .map(|region| region.data_disk_bytes())
                 .sum(),
         ),
-        ("raft", shared.regions.root().disk_bytes().1),
+        ("raft", shared.regions.root().log_disk_bytes()),
     ];
     text.family("engine_disk_bytes", "Size of a storage engine's files.")
         .by("engine", engines);

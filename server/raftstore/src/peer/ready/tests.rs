@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use keyspace::dataset::RECORD_FORMAT;
 use prost::Message as _;
-use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
+use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, Message, MessageType};
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engines, Reader};
 use storage::ids::{PeerId, RegionId};
@@ -15,11 +15,13 @@ use storage::proto::command::{
     CommitStep, EvictedKey, ExpiredKey, Hold, RaftCmdRequest, Request, commit_step::Step,
 };
 use storage::proto::shard::{BatchPart, ChangeSet, ShardCommand, SlotRange, shard_command::Action};
+use storage::proto::store as pb;
 use storage::shard::commit::step_of;
 use storage::shard::slot_of;
 use storage::{keys, level};
 
 use super::*;
+use crate::log_writer::LogWriter;
 use crate::peer::propose::Upkeep;
 use crate::{PeerConfig, Proposal};
 
@@ -33,9 +35,6 @@ impl Outbox for Committed {
     fn apply(&mut self, task: ApplyTask) {
         self.0 += task.entries.len();
     }
-    fn clock_ns(&self) -> u64 {
-        0
-    }
     fn quiesce(&mut self) {}
     fn reopen(&mut self) -> storage::Result<()> {
         Ok(())
@@ -45,6 +44,7 @@ impl Outbox for Committed {
 struct Node {
     raft: Arc<MemoryEngine>,
     peers: [Peer; 3],
+    writer: LogWriter,
     now: Now,
 }
 
@@ -105,7 +105,12 @@ impl Node {
             let storage = PeerStorage::open(engines, config.region, options).expect("opened");
             Peer::new(config, storage, Arc::default(), now).expect("a Peer")
         });
-        let mut node = Self { raft, peers, now };
+        let mut node = Self {
+            raft,
+            peers,
+            writer: LogWriter::default(),
+            now,
+        };
         node.round([]);
         node
     }
@@ -124,12 +129,21 @@ impl Node {
             peer.propose_raft_command(vec![Proposal::new(None, request, Box::new(drop))], self.now);
         }
         let (before, mut outs) = (self.raft.counts().syncs, [0; 3].map(Committed));
-        let mut peers: Vec<_> = self
-            .peers
-            .iter_mut()
-            .zip(outs.iter_mut().map(|out| out as &mut dyn Outbox))
-            .collect();
-        while handle_raft_readies(&mut peers, self.now).expect("saved") {}
+        let now = self.now;
+        loop {
+            for (peer, out) in self.peers.iter_mut().zip(&mut outs) {
+                while peer.handle_raft_ready(now, out).expect("staged") {}
+            }
+            let Some(commit) = self.writer.begin(&mut self.peers, now.monotonic_ns) else {
+                break;
+            };
+            let result = commit.run(&*self.raft);
+            let outcome = self.writer.finish(commit, result, now.monotonic_ns);
+            let outcome = outcome.expect("the disk works");
+            for (peer, out) in self.peers.iter_mut().zip(&mut outs) {
+                peer.on_persisted(outcome, now, out);
+            }
+        }
         (outs.map(|out| out.0), self.raft.counts().syncs - before)
     }
 }

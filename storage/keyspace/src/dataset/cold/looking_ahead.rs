@@ -16,8 +16,7 @@ use crate::types::{Kind, Limits};
 /// A Bloom filter's blocks are read early only for up to this many items.
 const MOST_EARLY_ITEMS: usize = 100;
 
-/// Keys whose newest records are on disk. They are read without any lock: to bring them into the caches, and to find out whether
-/// one may have to be loaded.
+/// Keys whose newest records are on disk. They are read without any lock, to find out whether one may have to be loaded.
 pub struct ColdKeys {
     disk: Arc<dyn Reader>,
     /// The engine key of each, and the number of elements from which its collection may be loaded.

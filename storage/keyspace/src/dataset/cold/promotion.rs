@@ -132,7 +132,8 @@ impl Dataset {
     }
 
     /// Loads the cold keys that were chosen because of their use: at most `budget`, fewer if they are large. Returns how many it checked.
-    pub fn promote(&mut self, budget: usize) -> Result<usize> {
+    /// With `is_disk_slow`, all large collections are left to the loader thread, which reads without the lock.
+    pub fn promote(&mut self, budget: usize, is_disk_slow: bool) -> Result<usize> {
         let (mut seen, end_bytes) = (0, self.data_bytes() + SLICE_BYTES);
         while seen < budget
             && self.data_bytes() < end_bytes
@@ -144,8 +145,12 @@ impl Dataset {
                 Some(read) => Some(read.stored),
                 None => self.read_if_cold(db, at, &key)?,
             };
-            if let Some(stored) = stored {
-                self.load_now_or_later(db, at, &key, &stored)?;
+            match stored {
+                Some(stored) if is_disk_slow && !stored.encoding.is_flat() => {
+                    self.residency.loads.push(db, &key);
+                }
+                Some(stored) => self.load_now_or_later(db, at, &key, &stored)?,
+                None => {}
             }
         }
         Ok(seen)

@@ -97,6 +97,28 @@ impl Residency {
 }
 
 impl Dataset {
+    /// Returns a job that brings the records for the next [`Self::load_next`] into the caches. Run it without the lock.
+    pub fn read_ahead_of_load(&self, budget: usize) -> Option<impl FnOnce() + use<>> {
+        let warm_up = &self.residency.warm_up;
+        let from = (!warm_up.done).then(|| self.next_incomplete(warm_up.next))??;
+        let start = record::prefix(PhysicalDb(from.db), from.position());
+        let (engine, (_, end)) = (Arc::clone(&self.engine), keys::data_records(0, SLOT_COUNT));
+        self.has_room_to_load().then_some(move || {
+            let mut bytes = 0;
+            // After an error, the load meets the same error.
+            for (key, value) in engine
+                .scan(&start, &end)
+                .take(budget + 1)
+                .map_while(Result::ok)
+            {
+                bytes += (key.len() + value.len()) as u64;
+                if bytes > SLICE_BYTES {
+                    break;
+                }
+            }
+        })
+    }
+
     /// Loads about `budget` further records after [`Dataset::open`], in disk order, and fewer if they are large. Returns false when nothing
     /// is left to load, or memory is full.
     pub fn load_next(&mut self, budget: usize) -> Result<bool> {

@@ -369,7 +369,7 @@ impl RegionRow {
             leader: facts.as_ref().and_then(|it| it.raft.leader),
             keys: facts.as_ref().and_then(RegionFacts::keys),
             memory_bytes: facts.as_ref().and_then(RegionFacts::memory_bytes),
-            disk_bytes: region.map(|it| it.disk_bytes().0),
+            disk_bytes: region.map(|it| it.data_disk_bytes()),
         }
     }
 }

@@ -39,7 +39,7 @@ impl Synced {
         self.pending = self.pending.map(|pending| pending.min(before));
     }
 
-    /// The whole log, which ends at `last`, has been made durable.
+    /// The log is durable up to `last`.
     pub(crate) fn on_saved(&mut self, last: LogIndex) {
         self.own = last;
     }
@@ -136,7 +136,7 @@ impl Peer {
         self.raw.store().last_index()
     }
 
-    /// The last entry that the engine has. Unlike [`Self::stored_last`], it excludes a Ready that waits for disk space.
+    /// The last entry that the engine has. Unlike [`Self::stored_last`], it excludes the entries that wait for the log writer.
     pub(crate) fn written_last(&self) -> LogIndex {
         LogIndex(self.raw.raft.raft_log.persisted)
     }

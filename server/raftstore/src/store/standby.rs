@@ -1,0 +1,116 @@
+//! Lets a second thread take over the event loop while the first one waits for the disk.
+//!
+//! The thread that runs the loop also writes the log, because on a fast disk two thread switches per write would cost more than they gain.
+//! It leaves the loop's state here during the write, and usually takes it back. If the disk is known to be slow, or the write takes longer
+//! than [`TAKEOVER_AFTER`], the standby thread takes the state instead. The two threads then swap roles.
+
+use std::time::Duration;
+
+use os::{allocator, beat};
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+/// The standby thread checks this often, so it takes over after one to two times as long. That is well within a leader's lease.
+const TAKEOVER_AFTER: Duration = Duration::from_millis(20);
+
+struct Slot<T> {
+    offered: Option<T>,
+    is_urgent: bool,
+    /// Counts the offers, so that the standby thread can tell one long offer from many short ones.
+    offers: u64,
+    /// The standby thread has seen no new offer, and checks only rarely.
+    is_asleep: bool,
+    is_closed: bool,
+}
+
+/// Passes a value between two threads.
+pub(crate) struct Standby<T> {
+    slot: Mutex<Slot<T>>,
+    changed: Condvar,
+}
+
+impl<T> Default for Standby<T> {
+    fn default() -> Self {
+        Self {
+            slot: Mutex::new(Slot {
+                offered: None,
+                is_urgent: false,
+                offers: 0,
+                is_asleep: false,
+                is_closed: false,
+            }),
+            changed: Condvar::new(),
+        }
+    }
+}
+
+impl<T> Standby<T> {
+    /// Leaves `value` for the other thread. It takes an urgent offer at once.
+    pub(crate) fn offer(&self, value: T, is_urgent: bool) {
+        let mut slot = self.slot.lock();
+        (slot.offered, slot.is_urgent) = (Some(value), is_urgent);
+        slot.offers += 1;
+        let wakes = std::mem::take(&mut slot.is_asleep) || is_urgent;
+        drop(slot);
+        if wakes {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Takes the value back, unless the other thread has it.
+    pub(crate) fn reclaim(&self) -> Option<T> {
+        self.slot.lock().offered.take()
+    }
+
+    /// Whether the other thread has taken the last offer.
+    pub(crate) fn is_taken(&self) -> bool {
+        self.slot.lock().offered.is_none()
+    }
+
+    /// Waits for an offer that is urgent, or has been open for long. Returns `None` after [`Self::close`].
+    pub(crate) fn take_over(&self) -> Option<T> {
+        let (mut slot, mut seen) = (self.slot.lock(), None);
+        while !slot.is_closed {
+            let is_unchanged = seen.replace(slot.offers) == Some(slot.offers);
+            if slot.offered.is_some() && (slot.is_urgent || is_unchanged) {
+                return slot.offered.take();
+            }
+            if is_unchanged {
+                slot.is_asleep = true;
+                (self.changed).wait_for(&mut slot, beat::until_next(beat::SLOW));
+                // Log entries that this thread has allocated are freed long after its turn.
+                MutexGuard::unlocked(&mut slot, allocator::collect_if_asked);
+            } else {
+                self.changed.wait_for(&mut slot, TAKEOVER_AFTER);
+            }
+        }
+        None
+    }
+
+    /// Ends the standby thread's wait.
+    pub(crate) fn close(&self) {
+        self.slot.lock().is_closed = true;
+        self.changed.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offer_that_is_not_reclaimed_reaches_the_standby_thread() {
+        let standby = Standby::default();
+        standby.offer(1, false);
+        assert_eq!(standby.reclaim(), Some(1));
+        for is_urgent in [false, true] {
+            std::thread::scope(|scope| {
+                let taken = scope.spawn(|| standby.take_over());
+                standby.offer(2, is_urgent);
+                assert_eq!(taken.join().expect("no panic"), Some(2));
+            });
+            assert_eq!(standby.reclaim(), None);
+        }
+        standby.close();
+        assert_eq!(standby.take_over(), None);
+    }
+}

@@ -1,0 +1,94 @@
+//! Disks that are slow or hang. Writes of the log end long after the events that cause them.
+
+use tests::sim::{Client, Options, Outcome, World};
+
+/// Three nodes whose leader has committed a write.
+fn cluster(seed: u64) -> (World, u64) {
+    let mut world = World::new(Options::new(seed));
+    let leader = world.elect();
+    world.write(leader, 1, 1);
+    world.run_ms(200);
+    (world, leader)
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_transfers_leadership_and_answers_its_clients() {
+    for seed in 0..10 {
+        let (mut world, old) = cluster(seed);
+        world.hang_disk(old, 20_000);
+        let write = world.invoke(old, 1, Client::Write(2));
+        world.run_until(1_000, "another leader", |world| {
+            world
+                .leader()
+                .is_some_and(|it| it != old && world.has_lease(it))
+        });
+        let new = world.elect();
+        world.write(new, 2, 3);
+        world.run_until(1_500, "an answer", |world| world.outcome(write).is_some());
+        assert_eq!(world.outcome(write), Some(Outcome::Unknown));
+        world.run_ms(5_000);
+        assert_eq!((world.leader(), world.lost(new)), (Some(new), vec![old]));
+        world.converge();
+        assert_eq!(world.peek(old, 1), Some(2));
+        world.assert_linearizable();
+    }
+}
+
+#[test]
+fn a_leader_steps_down_if_the_disks_of_both_followers_hang() {
+    let (mut world, leader) = cluster(1);
+    for follower in (1..=3).filter(|it| *it != leader) {
+        world.hang_disk(follower, 20_000);
+    }
+    let write = world.invoke(leader, 1, Client::Write(2));
+    world.run_until(3_000, "no leader", |world| world.leader().is_none());
+    world.run_until(4_000, "an answer", |world| world.outcome(write).is_some());
+    assert_eq!(world.outcome(write), Some(Outcome::Unknown));
+    world.converge();
+    world.assert_linearizable();
+}
+
+#[test]
+fn equally_slow_disks_cost_neither_the_leadership_nor_the_lease() {
+    for ms in [100, 400, 1_200] {
+        let (mut world, leader) = cluster(ms);
+        let term = world.term(leader);
+        (1..=3).for_each(|store| world.slow_disk(store, ms));
+        for step in 0..400 {
+            if step % 4 == 0 {
+                world.invoke(leader, step as u8 % 16, Client::Write(step + 2));
+            }
+            world.run_ms(30);
+            assert!(world.has_lease(leader), "{ms} ms, step {step}");
+        }
+        assert_eq!((world.leader(), world.term(leader)), (Some(leader), term));
+    }
+}
+
+#[test]
+fn a_leader_is_elected_although_a_vote_takes_longer_than_the_election_timeout() {
+    for seed in 0..10 {
+        let (mut world, old) = cluster(seed);
+        (1..=3).for_each(|store| world.slow_disk(store, 700));
+        (2..12).for_each(|value| world.write(old, 1, value));
+        world.kill(old);
+        let new = world.elect();
+        assert_eq!(world.read(new, 1), Some(Some(11)));
+    }
+}
+
+#[test]
+fn a_single_voter_waits_for_its_disk() {
+    let mut world = World::new(Options {
+        stores: 1,
+        ..Options::new(1)
+    });
+    let only = world.elect();
+    world.hang_disk(only, 10_000);
+    let write = world.invoke(only, 1, Client::Write(1));
+    world.run_ms(9_000);
+    assert_eq!(world.outcome(write), None);
+    assert_eq!(world.read(only, 2), Some(None));
+    world.run_ms(1_100);
+    assert_eq!(world.outcome(write), Some(Outcome::Written));
+}
