@@ -13,14 +13,15 @@ use storage::peer_storage::{LARGE_ENTRY_BYTES, LogWrite};
 use crate::peer::Peer;
 use crate::peer::large::BYTES_PER_MS;
 
-/// From this latency on, Raft goes on while the log is written. On a faster disk, the thread switches would cost more than they gain.
-pub(crate) const SLOW_WRITE_US: u64 = 750;
+/// A disk is *slow* if [`SLOW_COMMITS`] commits in a row take this long. Raft then goes on while the log is written. On a faster disk, the
+/// thread switches would cost more than they gain.
+const SLOW_COMMIT_NS: u64 = 700_000;
+
+/// An average would not do: on a busy machine, some commits of a fast disk take milliseconds.
+const SLOW_COMMITS: u64 = 12;
 
 /// The interval between retries while the disk is full.
 pub(crate) const RETRY_NS: u64 = 100_000_000;
-
-/// The newest commit has a weight of `1 / PARTS` in the smoothed latency.
-const PARTS: u64 = 8;
 
 /// The writes of all Peers that share one commit.
 #[must_use = "the Peers wait for it"]
@@ -45,6 +46,8 @@ pub enum WriteOutcome {
         is_synced: bool,
         /// The commit was so large that its duration says nothing about the disk's latency.
         is_large: bool,
+        /// The disk is so slow that Raft goes on during commits.
+        is_disk_slow: bool,
         /// Its duration.
         took_ns: u64,
     },
@@ -66,8 +69,8 @@ pub struct LogWriter {
     /// The writes that the disk had no room for, and when they are retried.
     refused: Vec<LogWrite>,
     retry_ns: u64,
-    /// The smoothed duration of a commit.
-    usual_us: u64,
+    /// The number of commits since the last fast one.
+    slow_commits: u64,
 }
 
 impl LogWriter {
@@ -111,13 +114,14 @@ impl LogWriter {
             result => result?,
         };
         let took_ns = now_ns.saturating_sub(commit.began_ns);
-        let is_large = running.bytes >= LARGE_ENTRY_BYTES;
-        if !is_large {
-            self.usual_us = self.usual_us - self.usual_us / PARTS + took_ns / 1_000 / PARTS;
-        }
+        self.slow_commits = match took_ns {
+            SLOW_COMMIT_NS.. => self.slow_commits + 1,
+            _ => 0,
+        };
         Ok(WriteOutcome::Written {
             is_synced,
-            is_large,
+            is_large: running.bytes >= LARGE_ENTRY_BYTES,
+            is_disk_slow: self.is_slow(),
             took_ns,
         })
     }
@@ -143,8 +147,8 @@ impl LogWriter {
         self.running.is_some()
     }
 
-    /// Whether commits usually take [`SLOW_WRITE_US`] or longer.
+    /// Whether the disk is slow: see [`SLOW_COMMIT_NS`].
     pub(crate) fn is_slow(&self) -> bool {
-        self.usual_us >= SLOW_WRITE_US
+        self.slow_commits >= SLOW_COMMITS
     }
 }

@@ -51,6 +51,13 @@ impl World {
         self.node(store).disk_hangs_until_ns = self.time_ns + ms * 1_000_000;
     }
 
+    /// This node's apply worker waits for `ms` for reads of cold keys.
+    pub fn stall_reads(&mut self, store: u64, ms: u64) {
+        self.stall_apply(store, ms);
+        let running = self.node(store).running.as_mut().expect("it runs");
+        running.peer.note_slow_reads(true);
+    }
+
     /// Begins the next commit of the node's log. Returns true if the Peer has an outcome to handle at once.
     pub(super) fn begin_write(&mut self, store: StoreId) -> bool {
         let node = self.nodes.get_mut(&store).expect("a Store of this world");
@@ -73,6 +80,7 @@ impl World {
         node.log.outcome = is_early.then_some(WriteOutcome::Written {
             is_synced: true,
             is_large: false,
+            is_disk_slow: false,
             took_ns: 0,
         });
         let before_ns = self.rng.random_range(0..=takes_ns);

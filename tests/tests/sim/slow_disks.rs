@@ -78,6 +78,31 @@ fn a_leader_is_elected_although_a_vote_takes_longer_than_the_election_timeout() 
 }
 
 #[test]
+fn followers_that_wait_for_cold_keys_slow_the_writes_only_if_the_majority_needs_them() {
+    let writes_in_four_seconds = |lagging: usize| {
+        let (mut world, leader) = cluster(1);
+        for follower in (1..=3).filter(|it| *it != leader).take(lagging) {
+            world.stall_reads(follower, 6_000);
+        }
+        world.write(leader, 1, 2);
+        world.run_ms(1_000);
+        let (before, mut write) = (world.acknowledged(), None);
+        for value in 3..203 {
+            if write.is_none_or(|id| world.outcome(id).is_some()) {
+                write = Some(world.invoke(leader, 1, Client::Write(value)));
+            }
+            world.run_ms(20);
+        }
+        let writes = world.acknowledged() - before;
+        world.converge();
+        writes
+    };
+    assert_eq!(writes_in_four_seconds(1), 200);
+    let slowed = writes_in_four_seconds(2);
+    assert!((3..=10).contains(&slowed), "{slowed}");
+}
+
+#[test]
 fn a_single_voter_waits_for_its_disk() {
     let mut world = World::new(Options {
         stores: 1,

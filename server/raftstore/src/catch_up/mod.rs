@@ -262,10 +262,13 @@ impl Peer {
         }
     }
 
-    /// Empties an append while many committed entries wait in memory for their execution. So a follower takes the log no faster than it
+    /// Empties an append while committed entries wait long, or in large numbers, for their execution. So a follower takes the log no faster than it
     /// executes it, and its leader sees the true lag. Raft sends the entries again after a heartbeat.
     #[inline]
-    pub(crate) fn limit_unapplied(&self, append: &mut Message) {
+    pub(crate) fn limit_unapplied(&mut self, append: &mut Message, now: Now) {
+        if !append.entries.is_empty() && !self.apply_lag.admits_append(now) {
+            return append.entries.clear();
+        }
         let (storage, committed) = (self.storage(), LogIndex(self.raw.raft.raft_log.committed));
         let waiting = storage
             .log_offset(committed)

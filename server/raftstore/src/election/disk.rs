@@ -164,7 +164,8 @@ impl Peer {
     pub fn note_disk_wait(&mut self, wait_ms: u64) {
         self.disks.wait_us = wait_ms * 1_000;
         // A disk that is always this slow still makes progress.
-        let limit_us = STALLED_TIMEOUTS * self.config.min_timeout_ns() / 1_000 + self.disks.own_us;
+        let usual_us = self.disks.own_us.max(self.disks.outlier_us);
+        let limit_us = STALLED_TIMEOUTS * self.config.min_timeout_ns() / 1_000 + 2 * usual_us;
         // No other node could take over from the only voter, so it just waits.
         let is_stalled = self.disks.wait_us >= limit_us && !self.is_alone();
         match (

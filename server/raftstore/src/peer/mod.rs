@@ -526,7 +526,7 @@ impl Peer {
         self.on_snapshot_arrival(&inner, message.arrival, now);
         self.on_live_members(&inner, &message);
         if kind == MessageType::MsgAppend {
-            self.limit_unapplied(&mut inner);
+            self.limit_unapplied(&mut inner, now);
         } else if kind == MessageType::MsgAppendResponse {
             self.note_acknowledgement(&inner, message.accepts_batches);
         } else if kind == MessageType::MsgHeartbeatResponse {

@@ -50,6 +50,8 @@ pub(crate) struct Unpersisted {
     staged: Option<Waiters>,
     /// The disk has refused a write that Raft waits for.
     lacks_room: bool,
+    /// Raft goes on during the commits of the log writer.
+    pub(super) is_disk_slow: bool,
 }
 
 impl Unpersisted {
@@ -132,6 +134,7 @@ impl Peer {
         let WriteOutcome::Written {
             is_synced,
             is_large,
+            is_disk_slow,
             took_ns,
         } = outcome
         else {
@@ -141,6 +144,7 @@ impl Peer {
             return true;
         };
         self.raw.mut_store().on_written();
+        self.unpersisted.is_disk_slow = is_disk_slow;
         if self.delayed_snapshot.is_none() {
             self.unpersisted.note_room(true);
         }

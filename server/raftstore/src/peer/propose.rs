@@ -22,7 +22,6 @@ use crate::apply::Callback;
 use crate::config::MAX_ENTRY_BYTES;
 use crate::election::disk::DiskRoom;
 use crate::error::{Error, Result};
-use crate::log_writer::SLOW_WRITE_US;
 use crate::peer::parked::is_removal;
 use crate::peer::timeline::Timeline;
 use crate::peer::{Peer, UncommittedEntry, mix};
@@ -185,7 +184,7 @@ impl Peer {
         }
         let log = &self.raw.raft.raft_log;
         let in_flight = log.last_index() - log.committed.min(log.persisted);
-        let limit = match self.waits_for_disk() && self.disks.own_us >= SLOW_WRITE_US {
+        let limit = match self.unpersisted.is_disk_slow {
             true => MAX_GROUPS_ON_SLOW_DISK,
             false => MAX_GROUPS_IN_FLIGHT,
         };

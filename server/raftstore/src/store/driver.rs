@@ -260,6 +260,12 @@ impl Driver {
         let _named = self.named();
         self.watch_for_hang(write_wait_ms);
         self.allow_postponing(false);
+        let machine = &self.machine;
+        self.peer.note_slow_reads(
+            machine.may_be_cold()
+                && machine.stats().disk_reads.are_slow()
+                && machine.long_run().now().is_none(),
+        );
         self.peer.note_listeners(self.machine.has_listeners());
         self.peer
             .note_arriving(self.output.transport.arrival(self.output.region));
