@@ -66,7 +66,10 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use fjall::compaction::Leveled;
 use fjall::compaction::filter::Factory;
-use fjall::config::{BlockSizePolicy, CompressionPolicy, FilterPolicy, PartitioningPolicy};
+use fjall::config::{
+    BlockSizePolicy, BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry,
+    PartitioningPolicy,
+};
 use fjall::{
     AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch,
     PersistMode,
@@ -101,6 +104,10 @@ const KEYSPACE: &str = "records";
 /// The first level is compacted into the next once it has this many runs of tables. Each checkpoint adds one run, and all runs overlap: a
 /// large collection's first record is written again and again. With lsm-tree's 4, p99 at -P 16 was an eighth longer.
 const L0_TABLES: u8 = 8;
+
+/// Bits per key of the Bloom filters, by level. Ingested tables count as the second level. A lookup checks each of their runs, so with 10
+/// bits and 24 runs, every fifth lookup of a missing key would read the disk.
+const FILTER_BITS: [f32; 3] = [16.0, 16.0, 10.0];
 
 /// [`keeper`] gets the limit on open tables divided by this.
 const KEPT_PART: usize = 3;
@@ -205,9 +212,11 @@ impl LsmOptions {
             .index_block_partitioning_policy(PartitioningPolicy::all(true))
             .compaction_strategy(Arc::new(Leveled::default().with_l0_threshold(L0_TABLES)))
             .manual_journal_persist(true);
-        if !self.filters {
-            options = options.filter_policy(FilterPolicy::disabled());
-        }
+        let bloom = |bits| FilterPolicyEntry::Bloom(BloomConstructionPolicy::BitsPerKey(bits));
+        options = options.filter_policy(match self.filters {
+            true => FilterPolicy::new(FILTER_BITS.map(bloom)),
+            false => FilterPolicy::disabled(),
+        });
         if !self.compress {
             options = options.data_block_compression_policy(CompressionPolicy::disabled());
         }

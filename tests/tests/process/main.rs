@@ -8,6 +8,7 @@ mod backup_copies;
 mod backup_history;
 mod backup_requests;
 mod backups;
+mod blocked_log;
 mod blocking;
 mod bloom;
 mod cache_or_store;

@@ -36,13 +36,12 @@ use crate::{Error, Result};
 const MOST_RUNS: usize = 128;
 /// While compactions fail, writes are refused from this many runs on. That leaves room for many checkpoints of deletions.
 const MANY_RUNS: usize = 32;
-/// A compaction of the first level that would rewrite much for little gain waits for this many runs, at most.
+/// A compaction of the first level that would gain little waits for this many runs, or for `POSTPONED_BYTES` in them.
 const POSTPONED_RUNS: usize = 24;
-/// All runs overlap the whole next level, which a compaction rewrites. So it waits until that level is at most this many times larger.
-const NEXT_LEVEL_RATIO: u64 = 2;
-/// While records are seldom read, a compaction waits for this many bytes in the first level.
 /// That is what the usual number of runs takes with checkpoints of the default size.
-const SELDOM_READ_BYTES: u64 = 512 << 20;
+const POSTPONED_BYTES: u64 = 512 << 20;
+/// All runs overlap the whole next level, which a compaction rewrites. It gains little while that level is over this many times larger.
+const NEXT_LEVEL_RATIO: u64 = 2;
 /// An ingestion that knows the live data waits for a compaction once the first level, and the tables beyond twice that data,
 /// both take this much.
 const WAITING_BYTES: u64 = 128 << 20;
@@ -360,10 +359,9 @@ impl CompactionWorker {
         let checked_bytes =
             self.state.reads.load(Ordering::Relaxed) * runs as u64 * BYTES_PER_FILTER_CHECK;
         let pays_for_reads = checked_bytes > first_two.max(reclaim::TABLE_BYTES);
-        let is_too_small = match self.state.is_seldom_read.load(Ordering::Relaxed) {
-            true => first_bytes < SELDOM_READ_BYTES,
-            false => !pays_for_reads && first_bytes * NEXT_LEVEL_RATIO < first_two - first_bytes,
-        };
+        let is_too_small = first_bytes < POSTPONED_BYTES
+            && (self.state.is_seldom_read.load(Ordering::Relaxed)
+                || !pays_for_reads && first_bytes * NEXT_LEVEL_RATIO < first_two - first_bytes);
         // With fewer runs than `L0_TABLES`, only the deeper levels can have work.
         if is_too_small
             && (usize::from(L0_TABLES)..POSTPONED_RUNS).contains(&runs)
