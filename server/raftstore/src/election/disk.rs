@@ -276,6 +276,8 @@ mod tests {
             disks.note_ns(1_000_000);
         }
         assert!(disks.own_us < 5_000);
+        assert!(disks.is_worse(PeerId(2)));
+        disks.record(PeerId(2), 10_000, false);
         assert!(disks.is_worse(PeerId(3)) && !disks.is_worse(PeerId(2)));
     }
 

@@ -203,7 +203,7 @@ fn the_default_sections() {
     assert_eq!(field("Raft", "raft_commit_index"), "9");
     assert_eq!(
         field("Raft", "raft_peer1"),
-        "node=2,match=7,lag=3,active=1,voter=1,snapshot=0"
+        "node=2,match=7,lag=3,active=1,voter=1,snapshot=0,apply_lag_ms=0"
     );
     assert_eq!(field("Raft", "raft_lease"), "valid");
     assert_eq!(field("Raft", "raft_lease_left_ms"), "300");
