@@ -241,6 +241,7 @@ impl IoThreads {
         for number in 0..count.max(1) {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
+                .thread_keep_alive(allocator::POOL_KEEP_ALIVE)
                 .on_thread_park(|| {
                     gather::hand_over();
                     allocator::collect_if_asked();

@@ -12,6 +12,9 @@ use std::time::{Duration, Instant};
 
 use crate::cpu::thread_cpu;
 
+/// How long an idle thread of a pool lives. It cannot collect while it waits, and when it ends, other threads take over its pages.
+pub const POOL_KEEP_ALIVE: Duration = Duration::from_millis(50);
+
 /// After a collection, a thread pauses for this multiple of the time that it took. Requests during the pause are served afterwards.
 const PAUSE_PER_CHECK: u32 = 100;
 

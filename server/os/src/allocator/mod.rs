@@ -5,5 +5,7 @@ mod large;
 mod mimalloc;
 pub mod resident;
 
-pub use collect::{ask_all, ask_for_freed, collect_if_asked, collect_own, note_freed};
+pub use collect::{
+    POOL_KEEP_ALIVE, ask_all, ask_for_freed, collect_if_asked, collect_own, note_freed,
+};
 pub use mimalloc::{Mimalloc, set_up, statistics};

@@ -8,6 +8,7 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use crossbeam_channel::bounded;
+use os::allocator;
 use state_machine::{DiskRead, Machine, PARALLEL_READS, ReadAhead, framing};
 use storage::engine::Engine;
 use storage::ids::LogIndex;
@@ -26,6 +27,7 @@ const BYTES_PER_RANDOM_READ: u64 = 40 << 10;
 static READERS: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
     Builder::new_current_thread()
         .max_blocking_threads(PARALLEL_READS)
+        .thread_keep_alive(allocator::POOL_KEEP_ALIVE)
         .thread_name("read-ahead")
         .build()
 });

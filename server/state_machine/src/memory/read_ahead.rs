@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use keyspace::dataset::{CacheMiss, EarlyReads};
+use os::allocator;
 
 use crate::Machine;
 use crate::memory::early_reads::KeyReader;
@@ -31,6 +32,8 @@ impl DiskRead {
     /// Reads, and blocks meanwhile. After an error, the command meets the same error.
     pub fn run(self) {
         let _ = self.0.fetch(&self.1);
+        // Other threads free the blocks that this one has put into the engine's cache.
+        allocator::collect_if_asked();
     }
 }
 
