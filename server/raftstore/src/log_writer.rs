@@ -62,7 +62,7 @@ struct RunningCommit {
     waited_ms: u64,
 }
 
-/// The only writer of the running Peers' logs. See the [module](self).
+/// The only writer of the running Peers' logs. It commits what they have staged, as a group.
 #[derive(Default)]
 pub struct LogWriter {
     running: Option<RunningCommit>,
