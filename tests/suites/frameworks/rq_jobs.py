@@ -46,6 +46,8 @@ def main(ports: list[int]) -> None:
     for job in jobs:
         while not job.is_finished:
             assert time.monotonic() < deadline, f"{job} is {job.get_status()}"
+            # If a WATCH fails while RQ enqueues a dependent job, RQ leaves that job to its next maintenance, which is minutes away.
+            queue.ready_job_registry.cleanup()
             time.sleep(0.01)
     assert [job.return_value() for job in jobs[:JOBS]] == [number * 2 for number in range(JOBS)]
     assert [job.return_value() for job in jobs[JOBS:]] == ["done", 42]
