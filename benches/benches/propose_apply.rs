@@ -26,7 +26,7 @@ use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engine, Engines};
 use storage::ids::{FIRST_REGION, LogIndex, PeerId, SLOT_COUNT, StoreId, Term};
-use storage::peer_storage::{PeerStorage, PeerStorageOptions};
+use storage::peer_storage::{DiskTask, InstallStep, PeerStorage, PeerStorageOptions};
 use storage::proto::command::{RaftCmdRequest, RaftMessage, Request, RequestHeader};
 use storage::proto::store::{Peer as PeerIdent, Region, RegionEpoch, StoreIdent};
 use storage::snapshot::SnapshotSource;
@@ -259,10 +259,12 @@ impl Outbox for Tasks {
         self.0.push_back(task);
     }
 
-    fn quiesce(&mut self) {}
+    fn install(&mut self, _: InstallStep) {
+        panic!("a single voter gets no snapshot");
+    }
 
-    fn reopen(&mut self) -> storage::Result<()> {
-        Ok(())
+    fn start(&mut self, _: DiskTask) {
+        panic!("a single voter reads nothing for others");
     }
 }
 

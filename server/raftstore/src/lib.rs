@@ -15,7 +15,7 @@
 //! | `time` | Clocks, the Region's logical time, and the search for expired keys |
 //! | `apply` | The apply worker, which executes entries, makes checkpoints and keeps memory within its limit |
 //! | `log_writer` | The log writer, which commits the staged changes of all Peers with one write and one fsync |
-//! | `store` | The store thread, which drives all Peers: its inbox, its timers and the driver of each Peer |
+//! | `store` | The [`EventLoop`], which drives all Peers, and the store thread, which runs it |
 //!
 //! `store` drives the other modules, and none of them imports it.
 //!
@@ -52,10 +52,12 @@
 //! order, and then `handle_raft_ready`. These calls continue while a write of the log is in flight. Only one thread at a time may drive a
 //! Peer.
 //!
-//! A Peer uses no socket, clock or thread. It receives the time as [`clock::Now`], emits messages and apply tasks through [`Outbox`], and
-//! leaves its writes to the [`LogWriter`]. The store thread and the simulation can therefore drive the same code. It waits for the disk
-//! only to install a snapshot, and to read entries that are no longer in memory. On a single node, an I/O thread that has only a few writes
-//! also drives the Peer, if no other thread is driving it (`drivers::DriverLock`).
+//! A Peer does no I/O, and uses no clock or thread. It receives the time as [`clock::Now`], and leaves its writes to the [`LogWriter`].
+//! Messages, apply tasks, reads of old entries and the steps of a snapshot's installation leave through [`Outbox`].
+//!
+//! The [`EventLoop`] that drives the Peers has no clock or thread either: it gets both from its [`Host`]. The store thread and the
+//! simulation therefore run the same loop. On a single node, an I/O thread that has only a few writes also runs a part of it, if no other
+//! thread does (`store::runner`).
 //!
 //! An initial member of a cluster takes part in Raft only after enough other members have recorded it ([`Peer::is_admitted`]), and never
 //! after it has lost its disk. After a power failure with `appendfsync everysec`, a Peer may have lost the tail of its log. It does not
@@ -67,8 +69,9 @@
 //! 2. The leader reads the snapshot from a view of the kv engine at the last checkpoint, and streams it in chunks, separately from the Raft
 //!    messages.
 //! 3. The follower writes the snapshot to a file, and only then passes the `MsgSnapshot` to Raft.
-//! 4. When the follower handles the Ready that carries the snapshot, the apply worker finishes its queued work. `save_ready_state` installs
-//!    the file under the `Applying` mark, and the Region's memory is reopened from the kv engine.
+//! 4. The follower holds the Ready that carries the snapshot until the installation has ended (`peer::install`). The apply worker finishes
+//!    its queued work, and marks the kv engine as `Applying`. The log writer resets the log. The apply worker then replaces the records, and
+//!    opens the Region's memory again.
 //!
 //! Until the follower has caught up, all nodes retain the log for it (`catch_up`), and the leader may apply backpressure to writes
 //! (`throttle`). A snapshot transfer continues across an election (`transfer`).
@@ -90,6 +93,7 @@ mod store;
 mod threads;
 mod time;
 
+pub use apply::link::{ApplyMessage, ApplyReport, WorkerLink};
 pub use apply::{Applied, ApplyTask, Callback, CommittedEntry, OpenDataset, ReadCallback};
 pub use catch_up::{CatchUpStage, CatchingUp};
 pub use config::{PeerConfig, SharedLimits, StoreOptions};
@@ -112,6 +116,9 @@ pub use peer::propose::{Proposal, Upkeep};
 pub use peer::ready::Outbox;
 pub use peer::{Peer, StepResult};
 pub use status::{Leadership, PeerProgress, Role, Status};
+pub use store::driver::{DriverOptions, RegionLinks};
+pub use store::event_loop::EventLoop;
+pub use store::host::{DiskJob, FreeSpace, Host};
 pub use store::router::{GatheredProposals, RaftRouter};
 pub use store::{RegionThreads, StoreThread, StoreTransport};
 pub use time::LogicalTime;

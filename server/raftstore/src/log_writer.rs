@@ -24,6 +24,7 @@ const SLOW_COMMITS: u64 = 12;
 pub(crate) const RETRY_NS: u64 = 100_000_000;
 
 /// The writes of all Peers that share one commit.
+#[derive(Clone)]
 #[must_use = "the Peers wait for it"]
 pub struct GroupCommit {
     writes: Vec<LogWrite>,

@@ -4,6 +4,7 @@ use raft::eraftpb::Entry;
 use raft::util::entry_approximate_size;
 
 use super::PeerStorage;
+use super::install::delete_entries_after;
 use crate::ids::{LogIndex, Term};
 use crate::{Result, keys};
 
@@ -27,6 +28,7 @@ impl PeerStorage {
         for entry in entries {
             let index = LogIndex(entry.index);
             self.stubs.note(entry);
+            self.terms.append(index, Term(entry.term));
             let (cached, value) = match self.stub_of(entry)? {
                 Some(stub) if entry.data.len() >= UNCOPIED_BYTES => (entry.clone(), stub),
                 // The cache shares the value's memory with the engine, so the entry's own buffer is soon free for the next one.
@@ -42,10 +44,8 @@ impl PeerStorage {
             let key = keys::log_entry(self.region_id, index);
             self.staged.batch.put(key, value);
         }
-        for stale in last.index + 1..=self.last_index.get() {
-            let key = keys::log_entry(self.region_id, LogIndex(stale));
-            self.staged.batch.delete(key);
-        }
+        let (batch, new_last) = (&mut self.staged.batch, LogIndex(last.index));
+        delete_entries_after(batch, self.region_id, new_last, self.last_index);
         let bytes: usize = entries.iter().map(entry_approximate_size).sum();
         self.sizes.cut(LogIndex(first.index), stale_bytes);
         self.sizes.append(LogIndex(last.index), bytes as u64);

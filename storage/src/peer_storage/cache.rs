@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use raft::eraftpb::Entry;
 use raft::util::entry_approximate_size;
 
-use crate::ids::{LogIndex, Term};
+use crate::ids::LogIndex;
 
 /// A contiguous run of entries that ends with the log's newest. May be empty.
 #[derive(Default)]
@@ -23,14 +23,6 @@ impl LogCache {
     /// The oldest index in it.
     pub(super) fn first_index(&self) -> Option<LogIndex> {
         self.entries.front().map(|entry| LogIndex(entry.index))
-    }
-
-    /// The term of the entry at `index`, if it is there.
-    pub(super) fn term(&self, index: LogIndex) -> Option<Term> {
-        let offset = index.get().checked_sub(self.first_index()?.get())?;
-        self.entries
-            .get(usize::try_from(offset).ok()?)
-            .map(|entry| Term(entry.term))
     }
 
     /// The entries from `low` on that are there, in order.
@@ -124,9 +116,8 @@ mod tests {
         cache.append(&entries(1..=5, 1));
         assert_eq!(cache.append(&entries(3..=4, 2)), 300);
         assert_eq!(indexes(&cache), [1, 2, 3, 4]);
-        assert_eq!(cache.term(LogIndex(2)), Some(Term(1)));
-        assert_eq!(cache.term(LogIndex(3)), Some(Term(2)));
-        assert_eq!(cache.term(LogIndex(5)), None);
+        let terms: Vec<_> = cache.from(LogIndex(2)).map(|entry| entry.term).collect();
+        assert_eq!(terms, [1, 2, 2]);
         assert_eq!(cache.bytes(), 400);
     }
 
@@ -138,7 +129,6 @@ mod tests {
         assert_eq!(indexes(&cache), [5, 6, 7, 8, 9, 10]);
         cache.shrink(LogIndex(10), 250);
         assert_eq!(indexes(&cache), [9, 10]);
-        assert_eq!(cache.term(LogIndex(8)), None);
         cache.compact(LogIndex(9));
         assert_eq!(indexes(&cache), [10]);
         assert_eq!(cache.bytes(), 100);

@@ -21,13 +21,14 @@ impl PeerStorage {
             self.region_id,
             self.checkpoint_index
         );
-        if to <= self.truncated_index || self.is_installing {
+        if to <= self.truncated_index || self.reset_state().is_some() {
             return Ok(());
         }
         let term = self
-            .term_of(to)?
+            .term_of(to)
             .ok_or_else(|| Error::corrupt("log", format!("entry {to} is missing")))?;
         self.sizes.compact(to);
+        self.terms.compact(to);
         self.truncated_index = to;
         self.truncated_term = term;
         self.assert_positions(self.commit_index());

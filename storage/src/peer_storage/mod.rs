@@ -18,7 +18,8 @@
 //! | [`snapshot`] | hands out snapshots that raft asked for |
 //! | [`marks`] | whether the end of the log may have been lost |
 //! | [`install`] | installs a received snapshot, resumable after a crash at any point |
-//! | [`read`] | `raft::Storage`, from the cached tail and below it from the engine |
+//! | [`read`] | `raft::Storage`, from the cached tail and the terms in memory |
+//! | `fetch`, `disk_task` | old entries for a lagging follower; the work that the owner runs on another thread |
 //! | [`invariants`] | what must always hold |
 //!
 //! The life of an entry here: `save_ready_state` *appends* it to the cache and to the staged [`LogWrite`]. The owner of the storage commits
@@ -26,14 +27,20 @@
 //! [`PeerStorage::set_applied`] lets the cache drop it, [`PeerStorage::checkpointed`] says that its effect is in the kv engine, and
 //! [`PeerStorage::compact`] discards it.
 //!
-//! Errors: after [`crate::Error::Full`], the same call may be made again when there is room. Every other error is fatal to the node.
+//! Once it is open, a `PeerStorage` does no I/O. It hands out a [`LogWrite`], a [`DiskTask`] or an [`InstallStep`], and is told of the result.
+//! Only the log writer commits a `LogWrite`. The functions that write the raft engine directly (`bootstrap`, `life`, `open`, `recover`)
+//! run while the Region has no Peer on this node.
+//!
+//! Errors: after [`crate::Error::Full`], the same write may be made again when there is room. Every other error is fatal to the node.
 
 pub mod append;
 pub mod bootstrap;
 mod bootstrap_state;
 mod cache;
 pub mod compact;
+mod disk_task;
 mod entry;
+mod fetch;
 pub mod install;
 pub mod invariants;
 mod large;
@@ -46,6 +53,7 @@ pub mod recover;
 mod sizes;
 pub mod snapshot;
 mod stubs;
+mod terms;
 pub mod vacant;
 pub mod write;
 
@@ -63,14 +71,20 @@ use crate::snapshot::{ReceivedSnapshot, RecordFormat};
 use crate::sum::SumShare;
 use crate::{Error, Result, keys};
 use cache::LogCache;
+use fetch::Fetches;
+use install::Installation;
 use invariants::Positions;
 use marks::{Boot, Marks};
 use sizes::LogSizes;
 use snapshot::SnapshotSlot;
+use terms::LogTerms;
 use write::{InFlightWrites, StagedChanges};
 
+pub use disk_task::{DiskResult, DiskTask};
+pub use fetch::{FetchTask, FetchedEntries};
+pub use install::InstallStep;
 pub use large::{LARGE_ENTRY_BYTES, LargeEntry};
-pub use ready::{SYNCED_CONTEXT, SavedReady};
+pub use ready::{SYNCED_CONTEXT, SaveProgress, SavedReady};
 pub use snapshot::SnapshotTask;
 pub use stubs::{RESET_CONTEXT, STUB_CONTEXT, is_stub};
 pub use write::LogWrite;
@@ -98,7 +112,7 @@ pub struct PeerStorageOptions {
 ///
 /// Invariants, see [`invariants`]: `truncated ≤ checkpoint ≤ applied ≤ commit ≤ last`; the engine holds every entry in
 /// `truncated + 1 ..= last`, except those of a [`LogWrite`] that is not committed yet; the cache holds a contiguous tail of the log,
-/// with every entry appended since the start that is not yet applied.
+/// with every entry that is not yet applied.
 pub struct PeerStorage {
     engines: Engines,
     options: PeerStorageOptions,
@@ -122,15 +136,17 @@ pub struct PeerStorage {
     last_term: Term,
     staged: StagedChanges,
     in_flight: Option<InFlightWrites>,
-    /// The installation of a snapshot has begun, and waits for disk space.
-    is_installing: bool,
+    installation: Option<Installation>,
     cache: LogCache,
+    terms: LogTerms,
+    fetches: Mutex<Fetches>,
     stubs: stubs::Stubs,
     /// This log's share of the limits for all logs of the node.
     share: SumShare,
     sizes: LogSizes,
     snapshots: Mutex<SnapshotSlot>,
     received: Option<ReceivedSnapshot>,
+    useless_files: Vec<ReceivedSnapshot>,
     /// Large entries that the next Ready may bring; cleared when it is saved.
     expected: Vec<LargeEntry>,
 }

@@ -1,16 +1,19 @@
 //! `open`: reads and checks the state that an earlier process left, and finishes interrupted work.
 
+use std::sync::Arc;
+
 use parking_lot::Mutex;
 use prost::Message as _;
 use raft::eraftpb::{ConfState, HardState};
 use raft::util::entry_approximate_size;
 
 use super::cache::LogCache;
-use super::install::{Installation, raised};
+use super::install::{SnapshotInstall, delete_entries_after, raised};
 use super::marks::Marks;
 use super::read::stored_entries;
 use super::sizes::LogSizes;
 use super::stubs::Stubs;
+use super::terms::LogTerms;
 use super::{PeerStorage, PeerStorageOptions, forget_log, local_state_of, read_required};
 use crate::engine::{Durability, Engines, WriteBatch};
 use crate::error::ADVICE;
@@ -71,13 +74,16 @@ impl PeerStorage {
             last_term: Term(state.last_term),
             staged: Default::default(),
             in_flight: None,
-            is_installing: false,
+            installation: None,
             cache: LogCache::default(),
+            terms: LogTerms::ending_at(LogIndex(state.truncated_index), Term(state.truncated_term)),
+            fetches: Mutex::default(),
             stubs: Stubs::after(checkpoint.0, apply_state.is_partial),
             share: Default::default(),
             sizes: LogSizes::after(checkpoint.0.max(LogIndex(state.truncated_index))),
             snapshots: Mutex::default(),
             received: None,
+            useless_files: Vec::new(),
             expected: Vec::new(),
         };
         storage
@@ -89,11 +95,12 @@ impl PeerStorage {
         Ok(storage)
     }
 
-    /// Reads the entries after the checkpoint: they must be there, in order, and end with the last term.
+    /// Reads the entries after the checkpoint into the cache: they must be there, in order, and end with the last term.
     fn read_tail(&mut self) -> Result<()> {
         let mut next = self.checkpoint_index.max(self.truncated_index).next();
         let mut term = Term(0);
         let engines = self.engines.clone();
+        (self.terms).read_up_to(&*engines.raft, self.region_id, self.checkpoint_index)?;
         for entry in stored_entries(&*engines.raft, self.region_id, next, self.last_index.next()) {
             let entry = entry?;
             if Term(entry.term) < term {
@@ -103,12 +110,11 @@ impl PeerStorage {
                 ));
             }
             term = Term(entry.term);
+            self.terms.append(next, term);
             self.stubs.note(&entry);
             self.sizes
                 .append(next, entry_approximate_size(&entry) as u64);
             self.cache.append(std::slice::from_ref(&entry));
-            // After a start, unapplied entries may be read from the engine. So the cache is bounded from the beginning.
-            self.cache.shrink(next, self.options.log_cache_bytes);
             next = next.next();
         }
         if next != self.last_index.next() {
@@ -161,18 +167,23 @@ fn finish_installation(
     let file = ReceivedSnapshot::open(&path)?;
     let local = local_state(engines, region_id)?;
     let hard_state = HardState::from(local.hard_state.unwrap_or_default());
-    Installation {
-        engines,
+    let (hard_state, at) = (raised(&hard_state, &file), (index, term));
+    let mut batch = WriteBatch::new();
+    delete_entries_after(&mut batch, region_id, index, LogIndex(local.last_index));
+    batch.put(
+        keys::raft_state(region_id),
+        local_state_of(&hard_state, at, at, Marks::of(&local)).encode_to_vec(),
+    );
+    engines.raft.write(batch, Durability::Synced)?;
+    let install = SnapshotInstall {
+        kv: Arc::clone(&engines.kv),
         region_id,
-        old_region: &region,
-        file: &file,
-        hard_state: &raised(&hard_state, &file),
-        stored_last_index: LogIndex(local.last_index),
-        marks: Marks::of(&local),
+        old_region: region,
+        file,
         format: options.record_format,
-    }
-    .run()?;
-    Ok(file.region())
+    };
+    install.replace()?;
+    Ok(install.file.region())
 }
 
 /// The error for entries that were applied, and so were synced, but are missing. Votes may be lost with them.

@@ -1,14 +1,15 @@
-//! The implementation of `raft::Storage`, through which raft reads the log.
+//! The implementation of `raft::Storage`, through which raft reads the log. It answers from memory, and never waits for the disk.
 
 use raft::eraftpb::{Entry, Snapshot};
 use raft::util::{NO_LIMIT, entry_approximate_size};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
+use super::fetch::EntryRange;
 use super::{PeerStorage, entry, is_stub, read_optional};
 use crate::engine::{Engine, Reader};
 use crate::ids::{LogIndex, RegionId, Term};
 use crate::proto::store::RaftLocalState;
-use crate::{Error, Result, keys};
+use crate::{Result, keys};
 
 /// The entries `low <= index < high` in the raft engine, up to the first one that is missing.
 pub fn stored_entries(
@@ -38,71 +39,21 @@ pub fn is_truncated(engine: &dyn Engine, region: RegionId, index: LogIndex) -> R
     Ok(state.is_none_or(|it| it.truncated_index >= index.get()))
 }
 
-impl PeerStorage {
-    /// The entries `low <= index < high`, up to `max_bytes` but at least one. All of them must be in the log.
-    pub fn read_entries(
-        &self,
-        low: LogIndex,
-        high: LogIndex,
-        max_bytes: u64,
-    ) -> Result<Vec<Entry>> {
-        let mut entries = Vec::new();
-        if low >= high {
-            return Ok(entries);
-        }
-        let mut bytes = 0;
-        let mut fits = |entry: &Entry| {
-            bytes += entry_approximate_size(entry) as u64;
-            bytes <= max_bytes
-        };
-        let cached = self.cache.first_index().unwrap_or(high).clamp(low, high);
-        if low < cached {
-            let mut next = low;
-            for entry in stored_entries(&*self.engines.raft, self.region_id, low, cached) {
-                let entry = entry?;
-                if !fits(&entry) && !entries.is_empty() {
-                    return Ok(entries);
-                }
-                entries.push(entry);
-                next = next.next();
-            }
-            if next != cached {
-                return Err(Error::corrupt("log", format!("entry {next} is missing")));
-            }
-        }
-        for entry in self
-            .cache
-            .from(cached)
-            .take_while(|entry| entry.index < high.get())
-        {
-            if !fits(entry) && !entries.is_empty() {
-                break;
-            }
-            entries.push(entry.clone());
-        }
-        Ok(entries)
+/// Returns a filter that accepts entries until they exceed `max_bytes`. It always accepts the first one.
+pub(super) fn first_that_fit(max_bytes: u64) -> impl FnMut(&Entry) -> bool {
+    let mut bytes = 0;
+    move |entry| {
+        let is_first = bytes == 0;
+        bytes += entry_approximate_size(entry) as u64;
+        is_first || bytes <= max_bytes
     }
+}
 
+impl PeerStorage {
     /// The term of the entry at `index`, or of the truncated one; `None` when the log does not reach there.
-    pub(super) fn term_of(&self, index: LogIndex) -> Result<Option<Term>> {
-        if index == self.truncated_index {
-            return Ok(Some(self.truncated_term));
-        }
-        if index == self.last_index {
-            return Ok(Some(self.last_term));
-        }
-        if index < self.truncated_index || index > self.last_index {
-            return Ok(None);
-        }
-        if let Some(term) = self.cache.term(index) {
-            return Ok(Some(term));
-        }
-        let value = self
-            .engines
-            .raft
-            .get(&keys::log_entry(self.region_id, index))?
-            .ok_or_else(|| Error::corrupt("log", format!("entry {index} is missing")))?;
-        entry::term(index, value).map(Some)
+    pub(super) fn term_of(&self, index: LogIndex) -> Option<Term> {
+        let is_in_log = (self.truncated_index..=self.last_index).contains(&index);
+        self.terms.get(index).filter(|_| is_in_log)
     }
 }
 
@@ -132,10 +83,28 @@ impl Storage for PeerStorage {
             self.region_id,
             self.last_index
         );
+        let (low, high) = (LogIndex(low), LogIndex(high));
         let max_bytes = max_size.into().unwrap_or(NO_LIMIT);
-        let entries = self
-            .read_entries(LogIndex(low), LogIndex(high), max_bytes)
-            .map_err(storage_error)?;
+        let first_cached = self.cache.first_index().unwrap_or(high).min(high);
+        let entries = if low < first_cached {
+            assert!(
+                context.can_async(),
+                "Region {}: entry {low} is not in memory, although only those up to {} are applied",
+                self.region_id,
+                self.applied_index
+            );
+            let fetched = self.fetches.lock().get_or_request(EntryRange {
+                low,
+                high: first_cached,
+                max_bytes,
+            });
+            fetched.ok_or(StorageError::LogTemporarilyUnavailable)?
+        } else {
+            let cached = self.cache.from(low);
+            let mut fits = first_that_fit(max_bytes);
+            let wanted = cached.take_while(|entry| entry.index < high.get() && fits(entry));
+            wanted.cloned().collect::<Vec<_>>()
+        };
         // An earlier process may have left stubs before the checkpoint.
         match needs_data && entries.iter().any(is_stub) {
             true => Err(StorageError::Compacted.into()),
@@ -147,7 +116,7 @@ impl Storage for PeerStorage {
         if index < self.truncated_index.get() {
             return Err(StorageError::Compacted.into());
         }
-        match self.term_of(LogIndex(index)).map_err(storage_error)? {
+        match self.term_of(LogIndex(index)) {
             Some(term) => Ok(term.get()),
             None => Err(StorageError::Unavailable.into()),
         }
@@ -170,8 +139,4 @@ impl Storage for PeerStorage {
             None => Err(StorageError::SnapshotTemporarilyUnavailable.into()),
         }
     }
-}
-
-fn storage_error(error: Error) -> raft::Error {
-    StorageError::Other(Box::new(error)).into()
 }

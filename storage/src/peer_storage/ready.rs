@@ -1,12 +1,23 @@
 //! `save_ready_state`: stages the contents of a Ready as a pair of kv and raft batches.
 
+use std::ops::ControlFlow;
+
 use raft::Ready;
 use raft::eraftpb::{Entry, EntryType};
 
-use super::{PeerStorage, RESET_CONTEXT};
+use super::{InstallStep, PeerStorage, RESET_CONTEXT};
 use crate::Result;
 use crate::engine::Durability;
 use crate::ids::LogIndex;
+
+/// How far [`PeerStorage::save_ready_state`] has come.
+#[must_use = "a step of an installation may be due"]
+pub enum SaveProgress {
+    /// The whole Ready is staged.
+    Saved(SavedReady),
+    /// Its snapshot is being installed. Run the step, if there is one, and commit the staged write. Then call again with the same Ready.
+    Installing(Option<InstallStep>),
+}
 
 /// What [`PeerStorage::save_ready_state`] did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,19 +38,21 @@ impl PeerStorage {
     /// The raft half is one atomic batch: entries, deletions of a stale tail, and RaftLocalState. It is synced when durability is
     /// [`Durability::Synced`], when term or vote changed, for an entry that [`Self::concerns_others`], or when the marks ([`super::marks`])
     /// are not on the disk yet. The kv half is empty except for a snapshot. Its installation writes both engines in its own order
-    /// ([`super::install`]), on this thread.
+    /// ([`super::install`]), and takes several calls.
     ///
     /// A new commit index alone is not written; it goes with the next batch. Losing it does no harm, because the leader sends it again.
     /// Writing it would cost the followers of a busy leader one more write per batch of entries.
     ///
-    /// Only an installation can fail with [`crate::Error::Full`]. Call again with the same `ready` then.
-    ///
     /// # Panics
-    /// When the invariants do not hold, or when `ready` has a snapshot and the log [is not written](Self::is_written).
-    pub fn save_ready_state(&mut self, ready: &Ready) -> Result<SavedReady> {
-        let has_snapshot = !ready.snapshot().is_empty();
-        let snapshot = has_snapshot.then(|| self.install_snapshot(ready));
-        let snapshot = snapshot.transpose()?;
+    /// When the invariants do not hold.
+    pub fn save_ready_state(&mut self, ready: &Ready) -> Result<SaveProgress> {
+        let snapshot = match ready.snapshot().is_empty() {
+            true => None,
+            false => match self.install_snapshot(ready)? {
+                ControlFlow::Continue(index) => Some(index),
+                ControlFlow::Break(step) => return Ok(SaveProgress::Installing(step)),
+            },
+        };
         let mut hard_state = ready.hs().unwrap_or(&self.hard_state).clone();
         // `set_applied` may already have raised the commit index further.
         hard_state.commit = hard_state.commit.max(self.hard_state.commit);
@@ -56,10 +69,10 @@ impl PeerStorage {
                 || entries.iter().any(|entry| self.concerns_others(entry));
             self.stage_state(must_sync);
         }
-        Ok(SavedReady {
+        Ok(SaveProgress::Saved(SavedReady {
             snapshot,
             changes_vote,
-        })
+        }))
     }
 
     /// Whether this entry is acted on by a party that is not asked for it after a power cut. That is another Region (if the entry has

@@ -1,7 +1,7 @@
 //! Snapshots for followers that fell behind the log.
 //!
 //! Raft asks ([`raft::Storage::snapshot`]), gets "temporarily unavailable", and asks again with the next heartbeat response. Meanwhile the
-//! raft loop runs the [`SnapshotTask`], and passes the result to [`PeerStorage::set_snapshot`]. Raft then gets the metadata and sends the
+//! owner runs the [`SnapshotTask`], and passes the result to [`PeerStorage::set_snapshot`]. Raft then gets the metadata and sends the
 //! MsgSnapshot. The transport sends the chunks of [`PeerStorage::snapshot_source`] with that message.
 //!
 //! While a follower receives a snapshot, the caller does not compact the log beyond the snapshot's index, within reason. Otherwise the
@@ -22,6 +22,8 @@ use crate::snapshot::{ReceivedSnapshot, RecordFormat, SnapshotSource};
 pub(super) struct SnapshotSlot {
     wanted: bool,
     under_way: bool,
+    /// The installation of a snapshot has begun since the running task did.
+    is_cancelled: bool,
     /// No checkpoint has ended since the source was taken, so another one would be the same.
     pub(super) is_newest: bool,
     /// The least index at which a full checkpoint would have satisfied raft.
@@ -38,17 +40,17 @@ pub struct SnapshotTask {
 
 impl SnapshotTask {
     /// The state of the newest durable checkpoint. O(1) in the size of the data.
-    pub fn run(&self) -> Result<SnapshotSource> {
+    pub(super) fn run(&self) -> Result<SnapshotSource> {
         SnapshotSource::new(self.kv.view(), self.region, self.format)
     }
 }
 
 impl PeerStorage {
-    /// Returns a task if raft has asked for a snapshot since the last call and no task is running. Run it, then call
-    /// [`Self::set_snapshot`].
-    pub fn snapshot_needed(&mut self) -> Option<SnapshotTask> {
+    /// Returns a task if raft has asked for a snapshot since the last call and no task is running.
+    pub(super) fn snapshot_needed(&mut self) -> Option<SnapshotTask> {
         let slot = self.snapshots.get_mut();
-        if !slot.wanted || slot.under_way || (slot.is_newest && slot.source.is_some()) {
+        let is_current = slot.is_newest && slot.source.is_some();
+        if !slot.wanted || slot.under_way || is_current || self.installation.is_some() {
             return None;
         }
         slot.wanted = false;
@@ -60,12 +62,21 @@ impl PeerStorage {
         })
     }
 
-    /// Keeps the task's result. Raft gets it when it asks again.
-    pub fn set_snapshot(&mut self, source: SnapshotSource) {
+    /// Keeps the task's result. Raft gets it when it asks again. An error is fatal.
+    pub fn set_snapshot(&mut self, source: Result<SnapshotSource>) -> Result<()> {
         let slot = self.snapshots.get_mut();
         slot.under_way = false;
-        slot.source = Some(source);
-        self.drop_old_snapshot();
+        if !std::mem::take(&mut slot.is_cancelled) {
+            slot.source = Some(source?);
+            self.drop_old_snapshot();
+        }
+        Ok(())
+    }
+
+    /// Releases the snapshot, and voids the result of a running task, because the records are about to be replaced.
+    pub(super) fn cancel_snapshot(&mut self) {
+        let slot = self.snapshots.get_mut();
+        (slot.source, slot.is_cancelled) = (None, slot.under_way);
     }
 
     /// The snapshot whose metadata raft was given, positioned at its first chunk.
@@ -107,7 +118,7 @@ impl PeerStorage {
         if let Some(unused) = self.received.take()
             && (unused.index(), unused.term()) != (file.index(), file.term())
         {
-            unused.discard();
+            self.discard(unused);
         }
         self.received = Some(file);
     }

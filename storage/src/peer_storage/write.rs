@@ -13,14 +13,14 @@ use crate::proto::store::RaftLocalState;
 use crate::{Error, Result, keys};
 
 /// One atomic change of a Region's log and Raft state.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct LogWrite {
     region: RegionId,
     staged: StagedChanges,
 }
 
 /// The changes since the last [`PeerStorage::take_write`].
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct StagedChanges {
     /// Entries, deletions of a stale tail, and the bootstrap state.
     pub(super) batch: WriteBatch,
@@ -148,15 +148,13 @@ impl PeerStorage {
         self.staged.replaces_stubs || self.in_flight.is_some_and(|it| it.replaces_stubs)
     }
 
-    /// Stages the RaftLocalState that describes the log in memory.
+    /// Stages the RaftLocalState that describes the log in memory, or the log that a snapshot's installation has reset.
     pub(super) fn stage_state(&mut self, must_sync: bool) {
-        if self.is_installing {
-            // The stored log may already begin at the snapshot. The installation writes the marks itself.
-            return;
-        }
-        let last = (self.last_index, self.last_term);
-        let truncated = (self.truncated_index, self.truncated_term);
-        let state = super::local_state_of(&self.hard_state, last, truncated, self.marks);
+        let state = self.reset_state().unwrap_or_else(|| {
+            let last = (self.last_index, self.last_term);
+            let truncated = (self.truncated_index, self.truncated_term);
+            super::local_state_of(&self.hard_state, last, truncated, self.marks)
+        });
         self.staged.state = Some(state);
         self.staged.must_sync |= must_sync || !self.is_marked;
         self.is_marked = true;

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{BufReader, ErrorKind, Read};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -22,6 +23,8 @@ pub(super) const PARTIAL: &str = "part";
 #[derive(Clone, Debug)]
 pub struct ReceivedSnapshot {
     path: PathBuf,
+    /// Tells this file from a later copy of the same snapshot, which gets the same name.
+    inode: u64,
     header: SnapshotHeader,
 }
 
@@ -33,6 +36,7 @@ impl ReceivedSnapshot {
         while records.next_record()?.is_some() {}
         Ok(Self {
             path: path.to_owned(),
+            inode: fs::metadata(path)?.ino(),
             header,
         })
     }
@@ -89,9 +93,10 @@ impl ReceivedSnapshot {
         SnapshotRecords::open(&self.path)
     }
 
-    /// Removes the file. Errors are only logged: a leftover file is removed at the next start.
-    pub fn discard(self) {
-        if let Err(error) = fs::remove_file(&self.path) {
+    /// Removes the file, unless a later copy has replaced it. Errors are only logged: a leftover file is removed at the next start.
+    pub fn discard(&self) {
+        let is_replaced = fs::metadata(&self.path).is_ok_and(|it| it.ino() != self.inode);
+        if !is_replaced && let Err(error) = fs::remove_file(&self.path) {
             tracing::warn!(
                 "cannot remove the snapshot {}: {error}",
                 self.path.display()

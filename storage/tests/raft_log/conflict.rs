@@ -86,20 +86,24 @@ fn without_the_cache_the_engine_gives_the_same_log() {
     for (index, term) in [(0, 0), (1, 1), (4, 1), (5, 2), (6, 2)] {
         assert_eq!(raft::Storage::term(node.store(), index).unwrap(), term);
     }
-    let some = node
-        .store()
-        .read_entries(1u64.into_index(), 7u64.into_index(), 60)
-        .unwrap();
+    let mut fetch = |max_bytes: u64| {
+        let read = |node: &Node| {
+            let context = raft::GetEntriesContext::empty(true);
+            raft::Storage::entries(node.store(), 1, 7, max_bytes, context)
+        };
+        let unavailable = raft::StorageError::LogTemporarilyUnavailable;
+        assert_eq!(read(&node), Err(unavailable.into()));
+        node.run_disk_tasks().unwrap();
+        let entries = read(&node).unwrap();
+        node.store_mut().withdraw_fetched();
+        entries.len()
+    };
     assert_eq!(
-        some.len(),
+        fetch(60),
         2,
         "two entries of 10 + 12 bytes fit into 60, three do not"
     );
-    let least = node
-        .store()
-        .read_entries(1u64.into_index(), 7u64.into_index(), 0)
-        .unwrap();
-    assert_eq!(least.len(), 1);
+    assert_eq!([fetch(0), fetch(u64::MAX)], [1, 6]);
 }
 
 #[test]
@@ -143,15 +147,5 @@ fn in_a_weaker_mode_a_power_cut_leaves_a_prefix_of_the_log() {
         let left = terms(&node);
         let of_term_1: Vec<_> = (1..=6).map(|index| (index, 1)).collect();
         assert!(left == all || of_term_1.starts_with(&left), "{left:?}");
-    }
-}
-
-trait IntoIndex {
-    fn into_index(self) -> storage::ids::LogIndex;
-}
-
-impl IntoIndex for u64 {
-    fn into_index(self) -> storage::ids::LogIndex {
-        storage::ids::LogIndex(self)
     }
 }

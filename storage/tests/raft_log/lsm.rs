@@ -8,7 +8,7 @@ use raft::{Config, RawNode};
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::{Durability, Engines};
 use storage::ids::{FIRST_REGION, LogIndex};
-use storage::peer_storage::{PeerStorage, PeerStorageOptions};
+use storage::peer_storage::{PeerStorage, PeerStorageOptions, SaveProgress};
 use tempfile::TempDir;
 
 use super::node::{flush, ident, log, region, write_checkpoint};
@@ -45,7 +45,8 @@ fn start(engines: &Engines, dir: &Path) -> RawNode<PeerStorage> {
 fn work(node: &mut RawNode<PeerStorage>) {
     while node.has_ready() {
         let mut ready = node.ready();
-        node.mut_store().save_ready_state(&ready).unwrap();
+        let progress = node.mut_store().save_ready_state(&ready).unwrap();
+        assert!(matches!(progress, SaveProgress::Saved(_)));
         flush(node.mut_store());
         let committed = ready
             .take_committed_entries()

@@ -15,7 +15,8 @@ use storage::ids::{FIRST_REGION, LogIndex, SLOT_COUNT};
 use storage::keys;
 use storage::peer_storage::bootstrap::STORE_FORMAT;
 use storage::peer_storage::marks::Boot;
-use storage::peer_storage::{LogWrite, PeerStorage, PeerStorageOptions};
+use storage::peer_storage::read::stored_entries;
+use storage::peer_storage::{DiskResult, LogWrite, PeerStorage, PeerStorageOptions, SaveProgress};
 use storage::proto::store::{Peer, RaftApplyState, Region, RegionLocalState, StoreIdent};
 use tempfile::TempDir;
 
@@ -137,6 +138,8 @@ pub(crate) struct Node {
     pub(crate) installed: Vec<LogIndex>,
     /// The writes that the disk had no room for.
     refused: Vec<LogWrite>,
+    /// The number of the last Ready that was staged.
+    staged_ready: u64,
     pub(crate) applied: u64,
     applied_term: u64,
 }
@@ -164,6 +167,7 @@ impl Node {
             model,
             installed: Vec::new(),
             refused: Vec::new(),
+            staged_ready: 0,
             applied: state.applied_index,
             applied_term: state.applied_term,
         }
@@ -201,20 +205,38 @@ impl Node {
             let mut ready = self.raw.ready();
             self.save(&mut ready)?;
             messages.extend(self.finish(ready));
-            if let Some(task) = self.store_mut().snapshot_needed() {
-                let source = task.run()?;
-                self.store_mut().set_snapshot(source);
-            }
+            self.run_disk_tasks()?;
         }
         Ok(messages)
     }
 
-    /// Saves a Ready. If the disk has refused its write, only retries that.
+    /// Reads what Raft has asked for. Entries stay on offer, so Raft gets them when it asks again.
+    pub(crate) fn run_disk_tasks(&mut self) -> Result<()> {
+        while let Some(task) = self.store_mut().take_disk_task() {
+            match task.run() {
+                Some(DiskResult::Snapshot(source)) => self.store_mut().set_snapshot(*source)?,
+                Some(DiskResult::Fetched(entries)) => self.store_mut().offer_fetched(entries)?,
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Saves a Ready, and installs its snapshot. If the disk has refused a write, continues from there.
     pub(crate) fn save(&mut self, ready: &mut Ready) -> Result<()> {
-        if !self.refused.is_empty() {
+        if self.staged_ready == ready.number() {
             return self.flush();
         }
-        let saved = self.store_mut().save_ready_state(ready)?;
+        let saved = loop {
+            match self.store_mut().save_ready_state(ready)? {
+                SaveProgress::Saved(saved) => break saved,
+                SaveProgress::Installing(None) => self.flush()?,
+                SaveProgress::Installing(Some(step)) => {
+                    self.store_mut().on_install_step(step.run())?
+                }
+            }
+        };
+        self.staged_ready = ready.number();
         if let Some(index) = saved.snapshot {
             let (model, state) = load(self.disk.kv.as_ref());
             assert_eq!(state.applied_index, index.get());
@@ -301,17 +323,24 @@ impl Node {
         disk
     }
 
-    /// Every entry of the log, as raft would read it.
+    /// Every entry of the log, as the engine has it.
     pub(crate) fn log(&self) -> Vec<(u64, u64, Bytes)> {
         log(self.store())
     }
 }
 
-pub(crate) fn log(store: &PeerStorage) -> Vec<(u64, u64, Bytes)> {
-    let entries = store
-        .read_entries(store.first_index(), store.last_index().next(), u64::MAX)
-        .unwrap();
+/// The stored entries from `first` on.
+pub(crate) fn entries(store: &PeerStorage, first: LogIndex) -> Vec<Entry> {
+    let (raft, end) = (&*store.engines().raft, store.last_index().next());
+    let entries: Vec<_> = stored_entries(raft, FIRST_REGION, first, end)
+        .flatten()
+        .collect();
+    assert_eq!(first.get() + entries.len() as u64, end.get());
     entries
+}
+
+pub(crate) fn log(store: &PeerStorage) -> Vec<(u64, u64, Bytes)> {
+    entries(store, store.first_index())
         .into_iter()
         .map(|entry| (entry.index, entry.term, entry.data))
         .collect()

@@ -145,14 +145,9 @@ fn before_installation() -> (Cluster, Node, raft::Ready) {
 /// Node 3 has received the leader's snapshot, and has not taken its Ready yet.
 fn with_accepted_snapshot() -> (Cluster, Node) {
     let (mut cluster, mut behind) = fallen_behind();
-    let task = {
-        let leader = cluster.node(1);
-        assert!(raft::Storage::snapshot(leader.store(), 0, 3).is_err());
-        leader.store_mut().snapshot_needed().unwrap()
-    };
-    let source = task.run().unwrap();
-    cluster.node(1).store_mut().set_snapshot(source);
     let leader = cluster.node(1);
+    assert!(raft::Storage::snapshot(leader.store(), 0, 3).is_err());
+    leader.run_disk_tasks().unwrap();
     let snapshot = raft::Storage::snapshot(leader.store(), 0, 3).unwrap();
     let source = leader
         .store()
@@ -274,7 +269,6 @@ fn a_full_disk_between_a_snapshot_and_the_entries_of_its_ready_can_be_waited_out
     let (cluster, mut node) = with_accepted_snapshot();
     let leader = &cluster.nodes[&1];
     let (store, index) = (leader.store(), leader.store().truncated_index());
-    let entries = store.read_entries(index.next(), store.last_index().next(), u64::MAX);
     let append = Message {
         msg_type: raft::eraftpb::MessageType::MsgAppend,
         to: 3,
@@ -282,7 +276,7 @@ fn a_full_disk_between_a_snapshot_and_the_entries_of_its_ready_can_be_waited_out
         term: leader.raw.raft.term,
         log_term: raft::Storage::term(store, index.get()).unwrap(),
         index: index.get(),
-        entries: entries.unwrap().into(),
+        entries: super::node::entries(store, index.next()).into(),
         ..Message::default()
     };
     node.raw.step(append).unwrap();

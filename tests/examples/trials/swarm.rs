@@ -34,6 +34,9 @@ pub(crate) struct Options {
     /// Rolls disks back, and starts second clusters on empty disks.
     #[arg(long, conflicts_with_all = ["sharded", "placed", "stopping_clocks", "memory_only"])]
     accidents: bool,
+    /// Runs with `appendfsync everysec`.
+    #[arg(long, conflicts_with_all = ["sharded", "placed", "stopping_clocks", "memory_only", "accidents"])]
+    unsynced: bool,
 }
 
 pub(crate) fn run(options: Options) {
@@ -46,6 +49,7 @@ pub(crate) fn run(options: Options) {
         stopping_clocks,
         memory_only,
         accidents,
+        unsynced,
     } = options;
     if placed {
         return run_sharded(sharded::swarm::run_placed, first..first + count, trace);
@@ -57,6 +61,7 @@ pub(crate) fn run(options: Options) {
         true => swarm::run_with_stopping_clocks(seed, false),
         false if memory_only => swarm::run_memory_only(seed, Sabotage::None),
         false if accidents => swarm::run_accidents(seed, Sabotage::None),
+        false if unsynced => swarm::run_unsynced(seed, Sabotage::None),
         false => swarm::run(seed, Sabotage::None),
     };
     if let Some(seed) = trace {

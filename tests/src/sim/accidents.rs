@@ -92,7 +92,7 @@ impl World {
         for &survivor in survivors {
             let seed = self.options.seed;
             let running = self.nodes[&StoreId(survivor)].running.as_ref();
-            let leader = running.expect("it runs").peer.status().leader;
+            let leader = running.expect("it runs").peer().status().leader;
             assert_eq!(
                 leader, None,
                 "seed {seed}: the survivor {survivor} has a leader"

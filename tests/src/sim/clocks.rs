@@ -28,10 +28,10 @@ impl World {
     /// The skew of the other nodes' wall clocks, as this node sees it.
     pub fn clocks(&self, store: u64) -> Vec<ClockApart> {
         let running = self.nodes[&StoreId(store)].running.as_ref();
-        running.expect("a running Store").peer.status().clocks
+        running.expect("a running Store").peer().status().clocks
     }
 
-    /// At its next tick, the store thread reads the clocks and then stands still for `ms`. Another thread serves a read meanwhile.
+    /// When it wakes next, the store thread reads the clocks and then stands still for `ms`. Another thread serves a read meanwhile.
     pub fn stall_store_thread(&mut self, store: u64, ms: u64) {
         tracing::info!(target: "sim", "the store thread of {store} is to stall for {ms} ms");
         self.node(store).next_stall_ns = ms * 1_000_000;
@@ -41,7 +41,7 @@ impl World {
     pub(super) fn read_time_ms(&self, store: StoreId) -> u64 {
         let node = &self.nodes[&store];
         let running = node.running.as_ref().expect("a running Store");
-        running.peer.logical_time().at(node.now(self.time_ns))
+        running.peer().logical_time().at(node.now(self.time_ns))
     }
 
     /// The true wall-clock time.
@@ -79,9 +79,7 @@ impl World {
                 answer.get_or_init(|| result.is_ok_and(|it| it.replies == "+OK\r\n"));
             }),
         };
-        let now = self.nodes[&id].now(self.time_ns);
-        let running = self.node(store).running.as_mut().expect("it runs");
-        running.peer.propose_raft_command(vec![proposal], now);
+        self.with_router(id, |it| it.propose(proposal));
         self.settle(id);
         self.run_until(10_000, "an answer", |_| is_granted.get().is_some());
         is_granted.get() == Some(&true)

@@ -1,6 +1,5 @@
 //! Faults that tests inject into nodes, their clocks, their disks and the network.
 
-use raftstore::DiskRoom;
 use rand::Rng as _;
 use storage::ids::StoreId;
 use storage::level::Level;
@@ -55,7 +54,7 @@ impl World {
         self.nodes[&StoreId(store)]
             .running
             .as_ref()?
-            .peer
+            .peer()
             .status()
             .identity
     }
@@ -63,7 +62,7 @@ impl World {
     /// True if this node runs and takes part in Raft.
     pub fn is_admitted(&self, store: u64) -> bool {
         let running = self.nodes[&StoreId(store)].running.as_ref();
-        running.is_some_and(|running| running.peer.is_admitted())
+        running.is_some_and(|running| running.peer().is_admitted())
     }
 
     /// Cuts this node's power at its `nth` disk write from now, in the middle of the work that the write belongs to.
@@ -92,8 +91,7 @@ impl World {
             return;
         }
         self.settle(StoreId(store));
-        self.schedule_own(StoreId(store), TICK_MS * 1_000_000, SimEvent::Tick);
-        self.schedule_sync(StoreId(store));
+        self.schedule_own(StoreId(store), TICK_MS * 1_000_000, SimEvent::Upkeep);
     }
 
     /// Installs a version that supports the level `executes`. It takes effect at the node's next start.
@@ -113,11 +111,6 @@ impl World {
         running.machine.dataset().read().level()
     }
 
-    /// Stalls this node's apply worker for `ms`. Its Peer keeps running.
-    pub fn stall_apply(&mut self, store: u64, ms: u64) {
-        self.node(store).applies_from_ns = self.time_ns + ms * 1_000_000;
-    }
-
     /// Sets whether this node's disk is too full for the log.
     pub fn fill_disk(&mut self, store: u64, full: bool) {
         self.node(store).raft.set_full(full);
@@ -125,9 +118,7 @@ impl World {
 
     /// Sets whether this node's disk is nearly full. A crash resets that.
     pub fn set_disk_low(&mut self, store: u64, low: bool) {
-        let room = if low { DiskRoom::Low } else { DiskRoom::Enough };
-        let running = self.node(store).running.as_mut().expect("it runs");
-        running.peer.set_disk_room(room);
+        self.node(store).process().set_disk_low(low);
     }
 
     /// Makes this node skip the next command that has no local callback, so that its data diverges.
@@ -135,7 +126,7 @@ impl World {
         tracing::info!(target: "sim", "{store} is to forget a command");
         let node = self.node(store);
         node.is_wrong = true;
-        node.running.as_mut().expect("it runs").forgets = true;
+        node.running.as_mut().expect("it runs").worker.forgets = true;
     }
 
     /// True while this node runs.
@@ -189,19 +180,15 @@ impl World {
     /// Asks the leader `store` to transfer leadership to `to`.
     pub fn transfer(&mut self, store: u64, to: u64) {
         tracing::info!(target: "sim", "{store} is to hand over to {to}");
-        let now = self.nodes[&StoreId(store)].now(self.time_ns);
-        if let Some(running) = self.node(store).running.as_mut() {
-            running.peer.transfer_leader_to(StoreId(to), now);
-        }
+        self.with_router(StoreId(store), |it| it.transfer_leader(StoreId(to)));
         self.settle(StoreId(store));
     }
 
     /// The node stops accepting new clients, as after SIGTERM. It still answers other nodes.
     pub fn begin_to_stop(&mut self, store: u64) {
         tracing::info!(target: "sim", "{store} begins to stop");
-        if let Some(running) = self.node(store).running.as_mut() {
-            running.peer.begin_to_stop();
-        }
+        self.with_router(StoreId(store), |it| it.report_stopping());
+        self.settle(StoreId(store));
     }
 
     /// Sets the node's priority for leadership. A higher priority is preferred, and all start at 0.

@@ -6,7 +6,7 @@ use raft::Storage as _;
 use raftstore::ReadCallback;
 use storage::ids::{LogIndex, Term};
 
-use super::node::Running;
+use super::replica::Running;
 use super::sabotage::Sabotage;
 
 /// How long a read waits for its replica before it goes to the leader. It is longer than in the server, so that more can happen meanwhile.
@@ -18,14 +18,14 @@ pub(super) type ReadIndex = (LogIndex, Term);
 impl Running {
     /// The answer to a follower that is about to read, at this reading of the monotonic clock.
     pub(super) fn read_index(&self, now_ns: u64, sabotage: Sabotage) -> Option<ReadIndex> {
-        let is_careless = sabotage == Sabotage::ReadIndexWithoutLease && self.peer.is_leader();
-        (self.lease.is_valid_at(now_ns) || is_careless).then(|| self.machine.last_begun())
+        let is_careless = sabotage == Sabotage::ReadIndexWithoutLease && self.peer().is_leader();
+        (self.router.lease().is_valid_at(now_ns) || is_careless).then(|| self.machine.last_begun())
     }
 }
 
 /// Calls back when a follower may read.
 pub(super) fn await_entry(
-    peer: &mut raftstore::Peer,
+    replica: &Running,
     (index, term): ReadIndex,
     sabotage: Sabotage,
     callback: ReadCallback,
@@ -33,9 +33,13 @@ pub(super) fn await_entry(
     match sabotage {
         Sabotage::ReadBeforeReadIndex => callback(Ok(())),
         Sabotage::CommitInAnyTerm => {
-            let own = peer.storage().term(index.get()).map_or(term, Term);
-            peer.await_committed(index, own, callback);
+            let own = replica
+                .peer()
+                .storage()
+                .term(index.get())
+                .map_or(term, Term);
+            replica.router.await_committed(index, own, callback);
         }
-        _ => peer.await_committed(index, term, callback),
+        _ => replica.router.await_committed(index, term, callback),
     }
 }

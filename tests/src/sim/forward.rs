@@ -194,7 +194,7 @@ impl World {
             store,
             now_ns: node.now(self.time_ns).monotonic_ns,
             route: node.running.as_ref().map(SimRoute::of),
-            status: node.running.as_ref().map(|it| it.peer.status()),
+            status: node.running.as_ref().map(|it| it.peer().status()),
         }
     }
 
@@ -289,9 +289,9 @@ impl World {
             .as_mut()
             .expect("it got the question");
         let answer = running.read_index(now_ns, sabotage);
-        if answer.is_none() && running.peer.is_leader() {
+        if answer.is_none() && running.peer().is_leader() {
             let machine = running.machine.clone();
-            return running.peer.read_index(Box::new(move |result| {
+            return running.router.read_index(Box::new(move |result| {
                 let wake = result.map_or(Wake::Ready, |()| Wake::ReadIndex(machine.last_begun()));
                 answers.lock().push(Answer {
                     id,
@@ -328,7 +328,7 @@ impl World {
                 respond(Ok(Outcome::Value(lookup_in(&machine, key))));
             }
         });
-        follower_reads::await_entry(&mut running.peer, at, sabotage, read);
+        follower_reads::await_entry(running, at, sabotage, read);
     }
 
     fn wake_after(&mut self, id: u64, delay: Duration, wake: Wake) {
@@ -358,7 +358,7 @@ impl World {
         } = forwarded;
         let respond = self.respond(id, attempt, store, asker);
         let running = self.nodes[&store].running.as_ref();
-        let leader = running.and_then(|running| running.peer.leader_store());
+        let leader = running.and_then(|running| running.peer().leader_store());
         if action.reads_only() && leader != Some(store) {
             return respond(Err(Error::NotLeader { leader }));
         }
@@ -407,7 +407,7 @@ impl World {
                 request,
                 callback: Box::new(|result| respond(result.map(|response| decode(&response)))),
             };
-            return running.peer.propose_raft_command(vec![proposal], now);
+            return running.router.propose(proposal);
         }
         let machine = running.machine.clone();
         let value = move || match action {
@@ -415,16 +415,16 @@ impl World {
             Client::Audit => Outcome::Sum(accounts::sum(&machine)),
             _ => Outcome::Value(lookup_in(&machine, key)),
         };
-        let leads = sabotage == Sabotage::IgnoreLease && running.peer.is_leader();
-        if running.lease.is_valid_at(now.monotonic_ns)
+        let leads = sabotage == Sabotage::IgnoreLease && running.peer().is_leader();
+        if running.router.lease().is_valid_at(now.monotonic_ns)
             || leads
             || sabotage == Sabotage::SkipReadIndex
-            || (sabotage == Sabotage::ReadAtWitness && running.peer.storage().is_witness())
+            || (sabotage == Sabotage::ReadAtWitness && running.peer().storage().is_witness())
         {
             return respond(Ok(value()));
         }
         running
-            .peer
+            .router
             .read_index(Box::new(move |result: Result<(), Error>| {
                 respond(result.map(|()| value()))
             }));

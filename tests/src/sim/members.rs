@@ -33,7 +33,6 @@ impl World {
     /// Asks `store` for a change of members, without waiting.
     pub fn change(&mut self, store: u64, steps: &[(MemberAction, u64)]) {
         tracing::info!(target: "sim", "{store} is asked for {steps:?}");
-        let now = self.nodes[&StoreId(store)].now(self.time_ns);
         let step = |&(action, id): &(MemberAction, u64)| MemberStep {
             replica_id: 0,
             action: action.into(),
@@ -58,9 +57,7 @@ impl World {
             // A caller that wants to wait polls the members.
             callback: Box::new(|_| {}),
         };
-        if let Some(running) = self.node(store).running.as_mut() {
-            running.peer.propose_raft_command(vec![proposal], now);
-        }
+        self.with_router(StoreId(store), |it| it.propose(proposal));
         self.settle(StoreId(store));
     }
 
@@ -95,7 +92,7 @@ impl World {
     /// The members as this node knows them; `None` while it is down.
     pub fn members(&self, store: u64) -> Option<Members> {
         let running = self.nodes[&StoreId(store)].running.as_ref()?;
-        Some(Members::clone(running.peer.members()))
+        Some(Members::clone(running.peer().members()))
     }
 
     /// The members of the newest configuration that any running node has.

@@ -9,7 +9,7 @@ use storage::ids::StoreId;
 use storage::peer_storage::{RESET_CONTEXT, is_stub};
 use storage::proto::command::{RaftCmdRequest, RaftMessage, Request, SettingChange};
 
-use super::node::Running;
+use super::replica::Running;
 use super::sabotage::Sabotage;
 use super::world::{Options, World};
 
@@ -39,7 +39,7 @@ impl World {
     /// Where this node has its keys. `None` while it is down.
     pub fn keys(&self, store: u64) -> Option<KeyState> {
         let running = self.nodes[&StoreId(store)].running.as_ref()?;
-        Some(match running.peer.storage().lacks_keys() {
+        Some(match running.peer().storage().lacks_keys() {
             true => KeyState::Lost,
             false => running.machine.memory_only().status().keys,
         })
@@ -67,7 +67,7 @@ impl World {
                 .nodes
                 .values()
                 .filter_map(|node| node.running.as_ref());
-            running.all(|it| it.peer.storage().omits_data())
+            running.all(|it| it.peer().storage().omits_data())
         });
     }
 
@@ -80,13 +80,13 @@ impl World {
     pub fn stop(&mut self, store: u64) {
         tracing::info!(target: "sim", "{store} is to save its keys and stop");
         if let Some(running) = self.node(store).running.as_mut() {
-            running.stops = Some(running.machine.memory_only().save());
+            running.worker.stops = Some(running.machine.memory_only().save());
         }
     }
 
     pub(super) fn cancel_stop(&mut self, store: u64) {
         if let Some(running) = self.node(store).running.as_mut() {
-            running.stops = None;
+            running.worker.stops = None;
         }
     }
 
@@ -104,9 +104,7 @@ impl World {
             },
             callback: Box::new(|_| {}),
         };
-        let now = self.nodes[&StoreId(leader)].now(self.time_ns);
-        let running = self.node(leader).running.as_mut().expect("it runs");
-        running.peer.propose_raft_command(vec![proposal], now);
+        self.with_router(StoreId(leader), |it| it.propose(proposal));
         self.settle(StoreId(leader));
         self.run_until(1_000, "the setting is changed", |world| {
             world.setting(leader).as_deref() == Some(value)
@@ -137,15 +135,18 @@ impl World {
         let Some(running) = self.node(store.get()).running.as_mut() else {
             return;
         };
+        if running.worker.is_replacing {
+            return;
+        }
         if let Err(error) = running.load_and_clean() {
             return self.power_fails(store, &error);
         }
         let machine = &running.machine;
         machine.step_records(CHECKPOINT_BYTES);
         let state = machine.memory_only();
-        if running.stops.is_some() && (state.is_saved() || state.is_witness()) {
+        if running.worker.stops.is_some() && (state.is_saved() || state.is_witness()) {
             self.finish_stop(store);
-        } else if running.checkpoint.is_none()
+        } else if running.worker.checkpoint.is_none()
             && machine.awaits_checkpoint(&machine.dataset().read(), CHECKPOINT_BYTES)
         {
             self.start_checkpoint(store);
@@ -157,8 +158,11 @@ impl World {
         let Some(running) = self.node(store.get()).running.as_mut() else {
             return;
         };
-        running.peer.close();
-        match self.flush_log(store) {
+        running.router.stop();
+        let node = self.node(store.get());
+        node.lost_tail = node.may_lack_tail();
+        node.running = None;
+        match node.process().flush() {
             Ok(()) => self.kill(store.get()),
             Err(error) => self.power_fails(store, &error),
         }
@@ -192,10 +196,10 @@ impl Running {
         }
         self.machine.note_cold(&dataset);
         // One thread runs both jobs, in the order in which they began.
-        if self.checkpoint.is_none()
+        if self.worker.checkpoint.is_none()
             && let Some(cleanup) = dataset.next_cleanup()
         {
-            let done = cleanup.run(self.peer.storage().engines().kv.as_ref())?;
+            let done = cleanup.run(self.peer().storage().engines().kv.as_ref())?;
             dataset.cleanup_done(done);
         }
         Ok(())
@@ -209,7 +213,7 @@ pub(super) fn break_task(task: &mut ApplyTask, replica: &Running, sabotage: Sabo
         match sabotage {
             Sabotage::IgnoreStubs if is_stub(entry) => entry.context.clear(),
             Sabotage::SkipReset if is_reset => entry.data.clear(),
-            Sabotage::KeepTimeAtReset if is_reset && !replica.peer.is_leader() => {
+            Sabotage::KeepTimeAtReset if is_reset && !replica.peer().is_leader() => {
                 let mut reset = RaftCmdRequest::decode(entry.data.clone()).expect("an entry");
                 reset.header.get_or_insert_default().now_ms =
                     replica.machine.dataset().read().now_ms();

@@ -1,7 +1,8 @@
 //! A deterministic simulation, the *world*: several nodes with their network, clocks and disks, in one thread and from one seed.
 //!
-//! It drives the same `Peer`, `PeerStorage`, `Machine` and `Dataset` as the server does. Time is only a number. Messages are delayed, lost,
-//! repeated and reordered. A crash can come at any point, and drops unsynced writes. Logs are synced with each entry or once a second.
+//! It runs the server's own `EventLoop`, with its `Peer`, `PeerStorage`, `Machine` and `Dataset`. Time is only a number. Messages are
+//! delayed, lost, repeated and reordered. Writes and reads of the log end late, or hang.
+//! A crash can come at any point, and drops unsynced writes. Logs are synced with each entry or once a second.
 //! A pause stops a node while its clock keeps running.
 //! The same seed gives the same run on every machine.
 //!
@@ -23,21 +24,24 @@ mod members;
 
 mod accidents;
 mod accounts;
+mod apply_worker;
 mod checks;
 mod client;
 mod clocks;
 mod faults;
 mod follower_reads;
 mod forward;
-mod log_writes;
 mod memory_only;
 mod network;
 mod node;
 mod power;
+mod process;
+mod replica;
 mod route;
 mod sabotage;
 pub mod sharded;
 mod snapshots;
+mod store_thread;
 pub mod swarm;
 pub mod trace;
 mod watching;

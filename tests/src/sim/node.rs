@@ -1,43 +1,44 @@
 //! One node of the simulated world: its disk, its clock, and its running process.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
-use keyspace::dataset::{
-    Checkpoint, CheckpointDone, Dataset, DatasetOptions, FlushedRecords, RECORD_FORMAT,
-};
+use keyspace::dataset::RECORD_FORMAT;
 use keyspace::types::Limits;
-use node::region::replica::Turns;
 use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
-use raft::eraftpb::EntryType;
+use raft::eraftpb::{Entry, EntryType};
 use raftstore::clock::Now;
 use raftstore::{
-    ApplyTask, Lease, Outbox, Peer, PeerConfig, ReadLeases, SharedLimits, SharedPriority,
+    ApplyTask, DriverOptions, Lease, Peer, PeerConfig, ReadLeases, SharedLimits, SharedPriority,
     UpgradeHold,
 };
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
-use state_machine::{Machine, PendingRequests, SaveGuard};
+use state_machine::{Machine, PendingRequests};
 use storage::engine::memory::MemoryEngine;
-use storage::engine::{Durability, Engines, Reader as _};
-use storage::ids::{DbIndex, FIRST_REGION, LogIndex, PeerId, RegionId, StoreId};
+use storage::engine::{Durability, Engines};
+use storage::ids::{FIRST_REGION, LogIndex, PeerId, RegionId, StoreId};
 use storage::level::{self, Level};
 use storage::peer_storage::marks::Boot;
 use storage::peer_storage::{PeerStorage, PeerStorageOptions, is_stub};
-use storage::proto::command::{RaftCmdRequest, RaftMessage};
+use storage::proto::command::RaftCmdRequest;
 use storage::proto::store::StoreIdent;
-use storage::snapshot::SnapshotSource;
 
 use super::accidents::DiskImage;
 use super::client::Outcome;
-use super::log_writes::SimLogWriter;
 use super::power::End;
-use super::sabotage::{Disk, Fuse, Sabotage, is_record_of_key};
+use super::process::StoreProcess;
+use super::replica::{Running, Worker, open_dataset};
+use super::sabotage::{Disk, Fuse, Sabotage};
 use super::world::TICK_MS;
+
+/// Time between two syncs of a log whose entries are not synced one by one.
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The seed of every hash table: one per cluster.
 pub(super) const HASH_SEED: [u8; 16] = *b"simulated world!";
@@ -122,80 +123,13 @@ pub(super) struct AppliedEntry {
     pub(super) data: Option<bytes::Bytes>,
 }
 
-/// The state of a replica from the node's start to its crash.
-pub(super) struct Running {
-    pub(super) peer: Peer,
-    /// 0 unless the Region is placed.
-    pub(super) replica_id: u64,
-    pub(super) machine: Machine,
-    pub(super) lease: Arc<Lease>,
-    pub(super) turns: Rc<Turns>,
-    pub(super) tasks: VecDeque<ApplyTask>,
-    pub(super) checkpoint: Option<Checkpoint>,
-    kv: Arc<MemoryEngine>,
-    /// Apply skips the next command, as a bug or faulty memory might.
-    pub(super) forgets: bool,
-    /// Set while the node saves its keys in order to stop.
-    pub(super) stops: Option<SaveGuard>,
-    /// If the checkpoint under way ends a fill, the digest of the memory when it began.
-    filled_digest: Option<u64>,
-}
-
-impl Running {
-    /// Returns the Peer, and a collector for its output.
-    pub(super) fn collect(&mut self, sabotage: Sabotage) -> (&mut Peer, Collected<'_>) {
-        let collected = Collected {
-            messages: Vec::new(),
-            snapshots: Vec::new(),
-            stopped: Vec::new(),
-            tasks: &mut self.tasks,
-            checkpoint: &mut self.checkpoint,
-            machine: &self.machine,
-            kv: &self.kv,
-            applied: Vec::new(),
-            sabotage,
-        };
-        (&mut self.peer, collected)
-    }
-
-    /// Begins a checkpoint, unless one is under way.
-    pub(super) fn freeze(&mut self) {
-        if self.checkpoint.is_none() {
-            let mut dataset = self.machine.dataset().write();
-            let ends_fill = dataset.has_all_records() && dataset.apply_state().is_partial;
-            self.filled_digest = ends_fill.then(|| dataset.digest().expect("a digest"));
-            self.checkpoint = dataset.freeze();
+impl AppliedEntry {
+    pub(super) fn of(entry: &Entry) -> Self {
+        Self {
+            index: entry.index,
+            term: entry.term,
+            data: (!is_stub(entry)).then(|| entry.data.clone()),
         }
-    }
-
-    /// Writes the checkpoint that is under way, if any.
-    pub(super) fn finish_checkpoint(&mut self) -> Option<storage::Result<()>> {
-        let done = self
-            .checkpoint
-            .take()?
-            .run(self.peer.storage().engines().kv.as_ref());
-        Some(done.and_then(|done| self.checkpoint_done(done)))
-    }
-
-    fn checkpoint_done(&mut self, done: CheckpointDone) -> storage::Result<()> {
-        let mut dataset = self.machine.dataset().write();
-        dataset.checkpoint_done(done);
-        if let Some(digest) = self.filled_digest {
-            // A digest would miss an old record in a slot without keys.
-            let (durable, flushed) = (dataset.durable()?, FlushedRecords::default());
-            dataset.set_obsolete(flushed.clone());
-            let records = self.kv.scan(b"", b"").flatten();
-            let keys = records
-                .filter(|(key, value)| is_record_of_key(key) && !flushed.is_obsolete(key, value));
-            assert_eq!(
-                (durable.digest()?, keys.count() as u64),
-                (digest, durable.view(DbIndex(0), 0).len()),
-                "a full checkpoint differs from the memory"
-            );
-        }
-        let index = dataset.checkpoint_index();
-        drop(dataset);
-        self.peer.on_checkpoint(index)
     }
 }
 
@@ -213,7 +147,7 @@ pub(super) struct Node {
     pub(super) paused_until_ns: u64,
     /// The apply worker executes nothing before this time.
     pub(super) applies_from_ns: u64,
-    /// How long its store thread stalls in the next tick.
+    /// How long its store thread stalls when it wakes next.
     pub(super) next_stall_ns: u64,
     pub(super) priority: SharedPriority,
     pub(super) read_leases: ReadLeases,
@@ -222,7 +156,9 @@ pub(super) struct Node {
     pub(super) upgrade_hold: UpgradeHold,
     /// The directive `memory-only`.
     pub(super) memory_only: bool,
-    pub(super) log: SimLogWriter,
+    pub(super) process: Option<StoreProcess>,
+    /// When the store thread wakes next.
+    pub(super) wakes_ns: Option<u64>,
     /// The duration of a write of the log. If the range is empty, a write ends within the event that causes it.
     pub(super) write_ns: Range<u64>,
     pub(super) disk_hangs_until_ns: u64,
@@ -242,7 +178,7 @@ pub(super) struct Node {
     /// Counts the boots of the node's machine.
     boots: u64,
     /// While the node is down: it may have lost its log's tail.
-    lost_tail: bool,
+    pub(super) lost_tail: bool,
     seed: u64,
     /// The cluster's initial members. Empty for a node that joins.
     initial_members: Vec<StoreId>,
@@ -273,7 +209,8 @@ impl Node {
             executes: level::NEWEST,
             upgrade_hold: UpgradeHold::default(),
             memory_only: false,
-            log: SimLogWriter::default(),
+            process: None,
+            wakes_ns: None,
             write_ns: 0..0,
             disk_hangs_until_ns: 0,
             is_wrong: false,
@@ -295,6 +232,10 @@ impl Node {
         self.clock.now(time_ns)
     }
 
+    pub(super) fn process(&mut self) -> &mut StoreProcess {
+        self.process.as_mut().expect("the node runs")
+    }
+
     fn disk(&self, engine: &Arc<MemoryEngine>, sabotage: Sabotage) -> Arc<Disk> {
         Arc::new(Disk {
             engine: engine.clone(),
@@ -314,7 +255,7 @@ impl Node {
         sabotage: Sabotage,
     ) -> storage::Result<()> {
         assert!(self.running.is_none(), "{} runs already", self.store);
-        self.bootstrap(sabotage)?;
+        self.bootstrap(time_ns, sabotage)?;
         self.running = Some(self.open(FIRST_REGION, 0, None, time_ns, snapshots, sabotage)?);
         Ok(())
     }
@@ -345,9 +286,15 @@ impl Node {
         bootstrap_region(&peers)
     }
 
-    /// Bootstraps the disk. Every process does this first.
-    pub(super) fn bootstrap(&mut self, sabotage: Sabotage) -> storage::Result<()> {
+    /// Starts a process without Regions, and bootstraps the disk.
+    pub(super) fn bootstrap(&mut self, time_ns: u64, sabotage: Sabotage) -> storage::Result<()> {
         self.incarnation += 1;
+        self.process = Some(StoreProcess::new(
+            self.engines(FIRST_REGION, sabotage).raft,
+            Duration::from_millis(self.timing.tick_ms),
+            (self.durability == Durability::Buffered).then_some(SYNC_INTERVAL),
+            self.now(time_ns),
+        ));
         let ident = StoreIdent {
             line: 0,
             format: 0,
@@ -421,29 +368,34 @@ impl Node {
             priority: self.priority.clone(),
             read_leases: self.read_leases.clone(),
         };
-        let mut now = self.now(time_ns);
-        if sabotage == Sabotage::ForgetLoyalty {
+        let now = self.now(time_ns);
+        let started = match sabotage {
             // As if it had started long ago.
-            now.monotonic_ns = 0;
-        }
-        let mut peer =
-            Peer::new(config, storage, lease.clone(), now).expect("raft accepts its state");
-        peer.serve(&machine);
-        if let Some(root) = root {
-            peer.share_time(root.peer.logical_time());
-        }
+            Sabotage::ForgetLoyalty => Now {
+                monotonic_ns: 0,
+                ..now
+            },
+            _ => now,
+        };
+        let mut worker = Worker::default();
+        worker.checked = storage.applied_index();
+        let peer = Peer::new(config, storage, lease, started).expect("raft accepts its state");
+        let options = DriverOptions {
+            active_expire: Arc::new((sabotage != Sabotage::KeepExpiredKeys).into()),
+            log_pin: None,
+        };
+        let event_loop = Rc::clone(&self.process().at(now).event_loop);
+        let links = event_loop.borrow_mut().add(peer, machine.clone(), options);
         Ok(Running {
-            peer,
+            event_loop,
+            region,
+            router: links.router,
+            link: links.worker,
             replica_id,
             machine,
-            lease,
             turns: Rc::default(),
-            tasks: VecDeque::new(),
-            checkpoint: None,
             kv,
-            forgets: false,
-            stops: None,
-            filled_digest: None,
+            worker,
         })
     }
 
@@ -451,7 +403,7 @@ impl Node {
     pub(super) fn end(&mut self, end: &End, rng: &mut ChaCha8Rng) {
         self.lost_tail = self.may_lack_tail();
         self.running = None;
-        (self.log, self.disk_hangs_until_ns) = Default::default();
+        (self.process, self.wakes_ns, self.disk_hangs_until_ns) = Default::default();
         self.fuse.clear();
         self.paused_until_ns = 0;
         for engine in self.kv.values_mut().chain([&mut self.raft]) {
@@ -471,7 +423,7 @@ impl Node {
     /// Whether the node may have lost its log's tail, or will lose it.
     pub(super) fn may_lack_tail(&self) -> bool {
         let running = self.running.as_ref();
-        let lost_tail = running.map_or(self.lost_tail, |running| running.peer.may_lack_tail());
+        let lost_tail = running.map_or(self.lost_tail, |running| running.peer().may_lack_tail());
         lost_tail || self.durability == Durability::Buffered && self.fuse.is_set()
     }
 
@@ -513,7 +465,7 @@ impl Node {
     pub(super) fn applied(&self) -> LogIndex {
         self.running
             .as_ref()
-            .map_or(LogIndex(0), |running| running.peer.applied())
+            .map_or(LogIndex(0), |running| running.peer().applied())
     }
 }
 
@@ -543,73 +495,10 @@ fn bootstrap_region(peers: &[(StoreId, PeerId)]) -> storage::proto::store::Regio
     }
 }
 
-fn open_dataset(region: RegionId, kv: &Arc<MemoryEngine>) -> storage::Result<Dataset> {
-    let options = DatasetOptions {
-        hash_seed: HASH_SEED,
-        ..DatasetOptions::default()
-    };
-    Dataset::open(region, kv.clone(), options)
-}
-
-/// Collects a Peer's output. The world sends the messages and applies the tasks later, in simulated time.
-pub(super) struct Collected<'a> {
-    pub(super) messages: Vec<RaftMessage>,
-    pub(super) snapshots: Vec<(RaftMessage, SnapshotSource)>,
-    /// The nodes whose snapshots the Peer has cancelled.
-    pub(super) stopped: Vec<StoreId>,
-    pub(super) tasks: &'a mut VecDeque<ApplyTask>,
-    pub(super) checkpoint: &'a mut Option<Checkpoint>,
-    pub(super) machine: &'a Machine,
-    pub(super) kv: &'a Arc<MemoryEngine>,
-    pub(super) applied: Vec<AppliedEntry>,
-    pub(super) sabotage: Sabotage,
-}
-
-impl Outbox for Collected<'_> {
-    fn send(&mut self, message: RaftMessage) {
-        self.messages.push(message);
-    }
-
-    fn send_snapshot(&mut self, message: RaftMessage, source: SnapshotSource) {
-        self.snapshots.push((message, source));
-    }
-
-    fn stop_snapshot(&mut self, to: StoreId) {
-        self.stopped.push(to);
-    }
-
-    fn apply(&mut self, task: ApplyTask) {
-        self.tasks.push_back(task);
-    }
-
-    fn quiesce(&mut self) {
-        for task in self.tasks.drain(..) {
-            self.applied.extend(entries_of(&task));
-            task.execute(self.machine).expect("apply");
-        }
-        *self.checkpoint = None;
-    }
-
-    fn reopen(&mut self) -> storage::Result<()> {
-        let mut dataset = self.machine.dataset().write();
-        *dataset = open_dataset(dataset.shard().region(), self.kv)?;
-        self.machine.note_replaced(&dataset)?;
-        if self.sabotage != Sabotage::KeepPendingRequests {
-            self.machine.pending_requests().forget();
-        }
-        Ok(())
-    }
-}
-
 /// The entries of a task, in the form in which the checker compares them across replicas.
 pub(super) fn entries_of(task: &ApplyTask) -> Vec<AppliedEntry> {
-    let entries = task.entries.iter().map(|committed| &committed.entry);
-    entries
-        .map(|entry| AppliedEntry {
-            index: entry.index,
-            term: entry.term,
-            data: (!is_stub(entry)).then(|| entry.data.clone()),
-        })
+    (task.entries.iter())
+        .map(|committed| AppliedEntry::of(&committed.entry))
         .collect()
 }
 

@@ -1,16 +1,12 @@
 //! Killed processes, power cuts, and logs that are synced only periodically (`appendfsync everysec`).
 
-use rand::Rng as _;
 use storage::engine::Durability;
 use storage::ids::StoreId;
 use storage::proto::command::RaftMessage;
 
 use super::node::Node;
 use super::sabotage::Sabotage;
-use super::world::{SimEvent, World};
-
-/// Time between two syncs of a log whose entries are not synced one by one.
-const SYNC_MS: u64 = 1_000;
+use super::world::World;
 
 /// How a node stops abruptly, which decides what remains on its disk.
 #[derive(Debug)]
@@ -58,7 +54,7 @@ impl World {
     /// True while this node runs and may have lost its log's tail.
     pub fn may_lack_tail(&self, store: u64) -> bool {
         let running = self.nodes[&StoreId(store)].running.as_ref();
-        running.is_some_and(|running| running.peer.may_lack_tail())
+        running.is_some_and(|running| running.peer().may_lack_tail())
     }
 
     /// From now on this node sends and understands only the messages of the release that did not know about gaps in logs.
@@ -87,9 +83,7 @@ impl World {
 
     /// Breaks the connection from `from` to `to`. The node `from` notices that.
     pub fn disconnect(&mut self, from: u64, to: u64) {
-        if let Some(running) = self.node(from).running.as_mut() {
-            running.peer.report_unreachable(StoreId(to));
-        }
+        self.with_router(StoreId(from), |it| it.report_unreachable(StoreId(to)));
         self.settle(StoreId(from));
     }
 
@@ -97,27 +91,5 @@ impl World {
     pub fn accept_loss(&mut self) {
         self.committed.clear();
         self.history.forget();
-    }
-
-    /// Schedules the next sync of a node's log, unless every entry is synced.
-    pub(super) fn schedule_sync(&mut self, store: StoreId) {
-        if self.options.durability == Durability::Buffered {
-            let after_ms = self.rng.random_range(SYNC_MS / 2..SYNC_MS);
-            self.schedule_own(store, after_ms * 1_000_000, SimEvent::Sync);
-        }
-    }
-
-    /// Syncs the log, as the store thread has it done every second.
-    pub(super) fn sync_log(&mut self, store: StoreId) {
-        let Some(running) = self.node(store.get()).running.as_mut() else {
-            return;
-        };
-        running.peer.sync_begins();
-        let log = running.peer.storage().engines().raft.clone();
-        match log.sync() {
-            Ok(()) => running.peer.sync_ended(),
-            Err(error) => return self.power_fails(store, &error),
-        }
-        self.schedule_sync(store);
     }
 }

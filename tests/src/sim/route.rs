@@ -12,7 +12,7 @@ use storage::proto::command::RaftCmdResponse;
 use transport::ForwardError;
 
 use super::Sabotage;
-use super::node::Running;
+use super::replica::Running;
 
 /// `election-hold-ms`: how long a request waits for a leader, and for its outcome.
 pub(super) const HOLD: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ pub(super) enum SimRoute {
 impl SimRoute {
     pub(super) fn of(replica: &Running) -> Self {
         let pending_requests = Arc::clone(replica.machine.pending_requests());
-        Self::Replica(replica.peer.status().leadership(), pending_requests)
+        Self::Replica(replica.peer().status().leadership(), pending_requests)
     }
 }
 

@@ -38,7 +38,7 @@ impl World {
     /// The rate, in bytes per second, to which this leader throttles writers.
     pub fn slowed_to(&self, leader: u64) -> Option<u64> {
         let running = self.nodes[&StoreId(leader)].running.as_ref()?;
-        running.peer.status().slowed_to
+        running.peer().status().slowed_to
     }
 
     /// The senders of the snapshots that are under way.
@@ -137,10 +137,8 @@ impl World {
     }
 
     fn report_snapshot(&mut self, from: StoreId, to: StoreId, ok: bool) {
-        if let Some(running) = self.node(from.get()).running.as_mut() {
-            running.peer.report_snapshot(to, ok);
-            self.settle(from);
-        }
+        self.with_router(from, |it| it.report_snapshot(to, ok));
+        self.settle(from);
     }
 }
 

@@ -6,29 +6,27 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use bytes::Bytes;
 use keyspace::dataset::Watch;
 use raftstore::clock::Now;
-use raftstore::{Error, StepResult};
-use rand::{Rng, SeedableRng};
+use raftstore::{DiskJob, Error, RaftRouter};
+use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 use storage::engine::Durability;
 use storage::ids::{DbIndex, LogIndex, StoreId, Term};
 use storage::level::{self, Level};
 use storage::proto::command::{RaftMessage, RequestHeader};
-use storage::snapshot::ReceivedSnapshot;
+use storage::snapshot::{ReceivedSnapshot, SnapshotSource};
 
 use super::client::{Client, History, Outcome, key_name, request};
 use super::forward::{Answers, Forwarded, Respond, Routed, Wake};
-use super::memory_only::{break_message, break_task};
+use super::memory_only::break_message;
 use super::network::{Network, NetworkFaults};
-use super::node::{Collected, Node, Outcomes, Running, draw_anew, entries_of, lose_command};
+use super::node::{Node, Outcomes};
+use super::replica::Running;
 use super::sabotage::Sabotage;
 use super::snapshots::Transfer;
 use super::trace;
 
 /// Length of a tick.
 pub(super) const TICK_MS: u64 = 25;
-
-/// The number of applied tasks in 1000 after which a checkpoint starts.
-const CHECKPOINT_PERMILLE: u32 = 60;
 
 /// The settings of a world.
 #[derive(Clone, Copy, Debug)]
@@ -84,14 +82,16 @@ impl Options {
 
 /// An event in the simulation.
 pub(super) enum SimEvent {
-    Tick,
-    /// The store thread resumes a stalled tick, with the time that it read before the stall.
-    StalledTick(Now),
+    /// The store thread's sleep ends.
+    Round,
+    /// The store thread resumes a stalled round, with the time that it read before the stall.
+    StalledRound(Now),
     /// The log writer's commit reaches the disk, and is reported after this many nanoseconds.
     Write(u64),
     Written,
-    Sync,
+    Job(DiskJob),
     Apply,
+    Upkeep,
     Checkpoint,
     /// A connection to this node is refused.
     Refused(StoreId),
@@ -229,7 +229,7 @@ impl World {
                     "{}: lease {lease}, paused {paused}, {:?}, {:?}",
                     node.store,
                     running.machine.memory_only().status(),
-                    running.peer.status()
+                    running.peer().status()
                 )
             }
             None => format!("{}: down", node.store),
@@ -242,9 +242,9 @@ impl World {
         let leaders = self.nodes.values().filter_map(|node| {
             let running = node.running.as_ref()?;
             running
-                .peer
+                .peer()
                 .is_leader()
-                .then(|| (running.peer.term(), node.store.get()))
+                .then(|| (running.peer().term(), node.store.get()))
         });
         leaders.max().map(|(_, store)| store)
     }
@@ -262,7 +262,7 @@ impl World {
             let leader = world
                 .leader()
                 .and_then(|leader| world.nodes[&StoreId(leader)].running.as_ref());
-            leader.is_some_and(|running| running.peer.is_leader_and_applied())
+            leader.is_some_and(|running| running.peer().is_leader_and_applied())
         });
         self.leader().expect("just elected")
     }
@@ -273,14 +273,7 @@ impl World {
         let now_ns = node.now(self.time_ns).monotonic_ns;
         node.running
             .as_ref()
-            .is_some_and(|running| running.lease.is_valid_at(now_ns))
-    }
-
-    /// Finishes a checkpoint under way on this node, then starts another and finishes it.
-    pub fn checkpoint(&mut self, store: u64) {
-        self.finish_checkpoint(StoreId(store));
-        self.freeze(StoreId(store));
-        self.finish_checkpoint(StoreId(store));
+            .is_some_and(|running| running.router.lease().is_valid_at(now_ns))
     }
 
     /// Starts an operation at `store`, without waiting. Returns the operation's id.
@@ -353,7 +346,7 @@ impl World {
             .running
             .as_ref()
             .expect("a running Store");
-        running.peer.storage().first_index()
+        running.peer().storage().first_index()
     }
 
     /// The last index of this node's log, committed or not.
@@ -361,7 +354,7 @@ impl World {
         let running = self.nodes[&StoreId(store)].running.as_ref();
         running
             .expect("a running Store")
-            .peer
+            .peer()
             .storage()
             .last_index()
     }
@@ -369,7 +362,11 @@ impl World {
     /// Bytes of this node's log.
     pub fn log_bytes(&self, store: u64) -> u64 {
         let running = self.nodes[&StoreId(store)].running.as_ref();
-        running.expect("a running Store").peer.storage().log_bytes()
+        running
+            .expect("a running Store")
+            .peer()
+            .storage()
+            .log_bytes()
     }
 
     /// The term of this node's Peer.
@@ -378,21 +375,25 @@ impl World {
             .running
             .as_ref()
             .expect("a running Store")
-            .peer
+            .peer()
             .term()
     }
 
     /// The nodes to which this one sends clients.
     pub fn live_members(&self, store: u64) -> Vec<u64> {
         let running = self.nodes[&StoreId(store)].running.as_ref();
-        let live_members = running.expect("the Store runs").peer.status().live_members;
+        let live_members = running
+            .expect("the Store runs")
+            .peer()
+            .status()
+            .live_members;
         live_members.into_iter().map(StoreId::get).collect()
     }
 
     /// The nodes that this leader considers lost.
     pub fn lost(&self, leader: u64) -> Vec<u64> {
         let running = self.nodes[&StoreId(leader)].running.as_ref();
-        let peers = running.expect("the leader runs").peer.status().peers;
+        let peers = running.expect("the leader runs").peer().status().peers;
         let lost = peers.iter().filter(|peer| !peer.active);
         lost.map(|peer| peer.store.get()).collect()
     }
@@ -521,27 +522,17 @@ impl World {
 
     fn happen(&mut self, Event { store, kind, .. }: Event) {
         match kind {
-            SimEvent::Tick => {
-                let now = self.nodes[&store].now(self.time_ns);
-                let stall_ns = std::mem::take(&mut self.node(store.get()).next_stall_ns);
-                if stall_ns > 0 {
-                    self.node(store.get()).paused_until_ns = self.time_ns + stall_ns;
-                    return self.schedule_own(store, stall_ns, SimEvent::StalledTick(now));
-                }
-                self.tick(store, now);
-            }
-            SimEvent::StalledTick(now) => {
+            SimEvent::Round if !self.on_wake(store) => return,
+            SimEvent::Round => {}
+            SimEvent::StalledRound(now) => {
                 self.read_time_ms(store);
-                self.tick(store, now);
+                self.round(store, now);
             }
-            SimEvent::Refused(gone) => {
-                if let Some(running) = self.node(store.get()).running.as_mut() {
-                    running.peer.report_gone(gone);
-                }
-            }
+            SimEvent::Refused(gone) => self.with_router(store, |it| it.report_gone(gone)),
             SimEvent::Write(report_ns) => self.on_write(store, report_ns),
             SimEvent::Written => self.report_write(store),
-            SimEvent::Sync => self.sync_log(store),
+            SimEvent::Job(job) => self.run_job(store, job),
+            SimEvent::Upkeep => return self.upkeep(store),
             SimEvent::Apply => self.apply_one(store),
             SimEvent::Checkpoint => self.finish_checkpoint(store),
             SimEvent::Forwarded(forwarded) => self.run_forwarded(store, *forwarded),
@@ -555,128 +546,23 @@ impl World {
         self.settle(store);
     }
 
-    fn tick(&mut self, store: StoreId, now: Now) {
-        let arriving = self.arriving_at(store);
-        let node = self.node(store.get());
-        if let Some(running) = node.running.as_mut() {
-            running.peer.note_disk_wait(node.log.writer.tick(TICK_MS));
-            running.peer.note_arriving(arriving);
-            running.peer.tick(now);
-        }
-        let late_ns = self.rng.random_range(0..2_000_000);
-        self.schedule_own(store, TICK_MS * 1_000_000 + late_ns, SimEvent::Tick);
-        if self.options.memory_only {
-            self.tend_records(store);
+    /// Gives the node's Peer an input, if the node runs. It waits in the inbox until the next round.
+    pub(super) fn with_router(&self, store: StoreId, input: impl FnOnce(&RaftRouter)) {
+        if let Some(running) = &self.nodes[&store].running {
+            input(&running.router);
         }
     }
 
     pub(super) fn deliver(
-        &mut self,
-        store: StoreId,
+        &self,
+        to: StoreId,
         message: RaftMessage,
         file: Option<ReceivedSnapshot>,
     ) {
-        let now = self.nodes[&store].now(self.time_ns);
-        if let Some(running) = self.node(store.get()).running.as_mut() {
-            let step = running.peer.step(message, file, now);
-            if let StepResult::Ignored(why) = step {
-                tracing::debug!(target: "sim", "{store} ignores a message {why}");
-            }
-            assert_ne!(
-                step,
-                StepResult::Ignored("for another replica"),
-                "the network delivers to the right Store"
-            );
-        }
-    }
-
-    fn apply_one(&mut self, store: StoreId) {
-        let sabotage = self.options.sabotage;
-        let now = self.nodes[&store].now(self.time_ns);
-        let node = self.nodes.get_mut(&store).expect("a Store of this world");
-        let Some(running) = node.running.as_mut() else {
-            return;
-        };
-        let Some(mut task) = running.tasks.pop_front() else {
-            return;
-        };
-        let entries = entries_of(&task);
-        if running.forgets {
-            running.forgets = !lose_command(&mut task);
-        }
-        if sabotage == Sabotage::ApplyAtRandom {
-            draw_anew(&mut task, store);
-        }
-        break_task(&mut task, running, sabotage);
-        let applied = match task.execute(&running.machine) {
-            Ok(applied) => applied.expect("a task has entries"),
-            Err(error) => {
-                assert!(node.is_wrong, "{store} cannot apply: {error}");
-                return self.crash(store.get());
-            }
-        };
-        assert!(
-            applied.level <= node.executes,
-            "{store} is to execute what its version does not know"
-        );
-        running.peer.on_applied(applied, now);
-        let more = !running.tasks.is_empty();
-        self.assert_one_history(store, entries);
-        self.note_resets(store);
-        self.assert_not_ahead_of_lease(store);
-        if more {
-            self.schedule_apply(store);
-        }
-        if self.rng.random_ratio(CHECKPOINT_PERMILLE, 1000) {
-            self.start_checkpoint(store);
-        }
-        self.checkpoint_configuration(store);
-    }
-
-    pub(super) fn start_checkpoint(&mut self, store: StoreId) {
-        self.freeze(store);
-        let after_ns = self.rng.random_range(0..50_000_000);
-        self.schedule_own(store, after_ns, SimEvent::Checkpoint);
-    }
-
-    /// A new configuration is checkpointed as soon as no other checkpoint is under way, as the apply worker does.
-    fn checkpoint_configuration(&mut self, store: StoreId) {
-        let running = self.node(store.get()).running.as_ref();
-        let waits = running.is_some_and(|running| {
-            running.checkpoint.is_none() && running.machine.dataset().read().has_new_configuration()
+        self.with_router(to, |router| match file {
+            Some(file) => router.step_snapshot(message, file),
+            None => router.step(message),
         });
-        if waits {
-            self.start_checkpoint(store);
-        }
-    }
-
-    fn schedule_apply(&mut self, store: StoreId) {
-        let stalled_ns = self.nodes[&store]
-            .applies_from_ns
-            .saturating_sub(self.time_ns);
-        let after_ns = stalled_ns + self.rng.random_range(0..500_000);
-        self.schedule_own(store, after_ns, SimEvent::Apply);
-    }
-
-    fn freeze(&mut self, store: StoreId) {
-        let Some(running) = self.node(store.get()).running.as_mut() else {
-            return;
-        };
-        running.freeze();
-    }
-
-    fn finish_checkpoint(&mut self, store: StoreId) {
-        let node = self.node(store.get());
-        let Some(running) = node.running.as_mut() else {
-            return;
-        };
-        let Some(result) = running.finish_checkpoint() else {
-            return;
-        };
-        match result {
-            Ok(()) => self.checkpoint_configuration(store),
-            Err(error) => self.power_fails(store, &error),
-        }
     }
 
     /// Handles a power cut in the middle of a disk operation.
@@ -722,76 +608,22 @@ impl World {
         );
     }
 
-    /// Runs after every event on a node: handles its Readies, sends its messages, and begins the write of its log.
-    pub(super) fn settle(&mut self, store: StoreId) {
-        self.handle_readies(store);
-        while self.begin_write(store) {
-            self.handle_readies(store);
-        }
+    pub(super) fn post_snapshot(
+        &mut self,
+        from: StoreId,
+        message: RaftMessage,
+        source: SnapshotSource,
+    ) {
+        let (to, after_ns) = self.begin_snapshot(from, message, source);
+        let event = Event {
+            store: to,
+            incarnation: None,
+            kind: SimEvent::DeliverSnapshot(self.snapshots_sent),
+        };
+        self.schedule(event, after_ns);
     }
 
-    fn handle_readies(&mut self, store: StoreId) {
-        let now = self.nodes[&store].now(self.time_ns);
-        let node = self.nodes.get_mut(&store).expect("a Store of this world");
-        let Some(running) = node.running.as_mut() else {
-            return;
-        };
-        let idle = running.tasks.is_empty();
-        let (peer, mut collected) = running.collect(self.options.sabotage);
-        if let Some(outcome) = node.log.outcome.take() {
-            peer.on_persisted(outcome, now, &mut collected);
-        }
-        peer.flush_reads();
-        let result = loop {
-            match peer.handle_raft_ready(now, &mut collected) {
-                Ok(true) => {}
-                Ok(false) => break Ok(()),
-                Err(error) => break Err(error),
-            }
-        };
-        let Collected {
-            messages,
-            snapshots,
-            stopped,
-            tasks,
-            applied,
-            ..
-        } = collected;
-        let starts = idle && !tasks.is_empty();
-        let refusal = peer.refusal();
-        self.assert_one_history(store, applied);
-        if let Some(reason) = refusal {
-            tracing::info!(target: "sim", "{store} stops: {reason}");
-            self.node(store.get()).refusal = Some(reason);
-            return self.crash(store.get());
-        }
-        if starts {
-            self.schedule_apply(store);
-        }
-        // Messages that were sent before the power failed still travel.
-        if let Err(error) = result {
-            self.power_fails(store, &error);
-        }
-        for message in messages {
-            self.post(store, message);
-        }
-        for (message, source) in snapshots {
-            let (to, after_ns) = self.begin_snapshot(store, message, source);
-            let event = Event {
-                store: to,
-                incarnation: None,
-                kind: SimEvent::DeliverSnapshot(self.snapshots_sent),
-            };
-            self.schedule(event, after_ns);
-        }
-        for to in stopped {
-            self.stop_snapshot(store, to);
-        }
-        self.poll_requests(store);
-        self.note_outcomes();
-    }
-
-    fn post(&mut self, from: StoreId, message: RaftMessage) {
+    pub(super) fn post(&mut self, from: StoreId, message: RaftMessage) {
         let to = StoreId(message.to_peer.as_ref().expect("an addressee").store_id);
         let mut message = self.as_understood(from, to, message);
         break_message(&mut message, self.options.sabotage);

@@ -111,7 +111,11 @@ fn a_lock_lasts_its_time_while_threads_stall_and_leaders_change() {
             stores,
             ..Options::new(seed)
         });
-        (1..=stores).for_each(|store| world.set_clock(store, 0));
+        for store in 1..=stores {
+            world.kill(store);
+            world.set_clock(store, 0);
+            world.restart(store);
+        }
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let (mut owners, mut taken_ms) = (0, 0);
         while owners < 8 {

@@ -102,6 +102,72 @@ fn followers_that_wait_for_cold_keys_slow_the_writes_only_if_the_majority_needs_
     assert!((3..=10).contains(&slowed), "{slowed}");
 }
 
+/// Three nodes whose leader has dropped the oldest entries from memory. Returns the leader, and the stopped follower that lacks them.
+fn with_lagging_follower(log_retention_bytes: u64) -> (World, u64, u64) {
+    let mut world = World::new(Options {
+        log_retention_bytes,
+        ..Options::new(1)
+    });
+    let leader = world.elect();
+    let lagging = leader % 3 + 1;
+    world.kill(lagging);
+    (1..=1_000).for_each(|value| world.write(leader, 1, value));
+    world.checkpoint(leader);
+    (world, leader, lagging)
+}
+
+#[test]
+fn a_leader_keeps_its_lease_while_it_reads_old_entries_for_a_follower() {
+    let (mut world, leader, lagging) = with_lagging_follower(1 << 20);
+    let (term, behind) = (world.term(leader), world.applied(leader));
+    world.run_ms(100);
+    // Longer than an election timeout, but too short to count as a hang.
+    world.hang_disk(leader, 500);
+    world.restart(lagging);
+    for _ in 0..49 {
+        world.run_ms(10);
+        assert!(world.has_lease(leader), "{}", world.describe());
+        assert!(world.last_log_index(lagging) < behind, "it needs no read");
+    }
+    world.run_until(1_000, "it catches up", |world| {
+        world.applied(lagging) >= behind
+    });
+    assert_eq!((world.term(leader), world.snapshots_sent()), (term, 0));
+}
+
+#[test]
+fn an_installation_survives_a_power_cut_at_each_of_its_writes() {
+    for nth in 1..=5 {
+        let (mut world, leader, lagging) = with_lagging_follower(0);
+        world.restart(lagging);
+        world.slow_disk(lagging, 30);
+        world.run_until(2_000, "a snapshot", |world| world.snapshots_sent() > 0);
+        world.cut_power_at(lagging, nth);
+        world.write(leader, 2, 1);
+        world.run_until(5_000, "the power fails", |world| !world.is_up(lagging));
+        world.converge();
+        assert_eq!(world.peek(lagging, 1), Some(1_000), "write {nth}");
+    }
+}
+
+#[test]
+fn a_follower_that_installs_a_snapshot_follows_a_new_leader_meanwhile() {
+    let (mut world, old, lagging) = with_lagging_follower(0);
+    world.restart(lagging);
+    world.stall_apply(lagging, 5_000);
+    world.run_ms(1_000);
+    let new = 6 - old - lagging;
+    world.transfer(old, new);
+    world.run_ms(1_000);
+    assert_eq!(world.term(lagging), world.term(new));
+    assert_eq!((world.leader(), world.peek(lagging, 1)), (Some(new), None));
+    world.converge();
+    assert_eq!(
+        (world.peek(lagging, 1), world.snapshots_sent()),
+        (Some(1_000), 1)
+    );
+}
+
 #[test]
 fn a_single_voter_waits_for_its_disk() {
     let mut world = World::new(Options {

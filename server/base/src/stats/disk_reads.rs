@@ -42,8 +42,9 @@ impl DiskReads {
         self.note_if(duration, has_used_device);
     }
 
-    /// The time alone would not do: prefetching threads wait for each other's cores and locks, and would keep themselves at work.
-    fn note_if(&self, duration: Duration, has_used_device: impl FnOnce() -> bool) {
+    /// Like [`Self::note`], but asks `has_used_device` instead of the system. The time alone would not do: prefetching threads wait for
+    /// each other's cores and locks, and would keep themselves at work.
+    pub fn note_if(&self, duration: Duration, has_used_device: impl FnOnce() -> bool) {
         let us = duration.as_micros().min(MOST_US.into()) as u32;
         let before = self.balance_us.load(Ordering::Relaxed);
         let balance = match us > SLOW_US && has_used_device() {

@@ -9,15 +9,14 @@
 //! processor's caches are cold, so a few commands cost several times as much each as many do. Entries that need the worker wake it once.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crossbeam_channel::Sender;
 use state_machine::Machine;
-use storage::peer_storage::SYNCED_CONTEXT;
+use storage::peer_storage::{InstallStep, SYNCED_CONTEXT};
 
-use crate::apply::{Applied, ApplyMessage, ApplyTask, CommittedEntry};
-use crate::fatal::fatal;
+use crate::apply::link::{ApplyMessage, ApplyProgress, WorkerLink};
+use crate::apply::{Applied, ApplyTask, CommittedEntry};
 use crate::queue::MpscQueue;
 
 /// The kind of thread that drives the Peer, by the other work that it has.
@@ -57,20 +56,11 @@ const WORKER_CHECKS_EVERY_BYTES: usize = 256 << 10;
 /// Postponed entries are executed at once from this size on. More would delay the acknowledgement of the next entry.
 const POSTPONED_MAX_BYTES: usize = 16 << 10;
 
-/// The state that the driver and the apply worker share.
-#[derive(Clone, Default)]
-pub(crate) struct ApplyProgress {
-    /// Bytes of entries that either of them has executed since the last checkpoint began.
-    pub(crate) bytes: Arc<AtomicUsize>,
-    /// The worker delays entries until a checkpoint is durable.
-    pub(crate) delays_entries: Arc<AtomicBool>,
-}
-
 /// Executes tasks on the driver's thread, or hands them to the worker.
 pub(crate) struct Executor {
     machine: Machine,
     worker: Arc<MpscQueue<ApplyMessage>>,
-    progress: ApplyProgress,
+    progress: Arc<ApplyProgress>,
     drives: DriverThread,
     /// Other nodes expect timely messages from the driver.
     has_others: bool,
@@ -80,21 +70,17 @@ pub(crate) struct Executor {
     /// Tasks that were handed to the worker and are not reported yet.
     in_flight: usize,
     /// How far the driver has executed since [`Executor::take_applied`].
-    applied: Option<Applied>,
+    applied: Option<storage::Result<Applied>>,
     /// Bytes that the driver has executed since it last woke the worker.
     unseen_bytes: usize,
 }
 
 impl Executor {
-    pub(crate) fn new(
-        machine: Machine,
-        worker: Arc<MpscQueue<ApplyMessage>>,
-        progress: ApplyProgress,
-    ) -> Self {
+    pub(crate) fn new(machine: Machine, worker: &WorkerLink) -> Self {
         Self {
             machine,
-            worker,
-            progress,
+            worker: Arc::clone(&worker.inbox),
+            progress: Arc::clone(&worker.progress),
             drives: DriverThread::Free,
             has_others: false,
             may_postpone: false,
@@ -138,13 +124,17 @@ impl Executor {
         }
     }
 
-    /// Asks the worker to answer when all tasks so far are executed, and no checkpoint is under way.
-    pub(crate) fn quiesce(&mut self, done: Sender<()>) {
+    /// Has the worker run a step of a snapshot's installation, after all tasks so far.
+    pub(crate) fn install(&mut self, step: InstallStep) {
+        self.hand_over_postponed();
+        self.notify(ApplyMessage::Install(step));
+    }
+
+    fn hand_over_postponed(&mut self) {
         if !self.postponed.entries.is_empty() {
             let task = std::mem::take(&mut self.postponed);
             self.hand_over(task);
         }
-        self.notify(ApplyMessage::Quiesce(done));
     }
 
     fn execute_now(&mut self, task: ApplyTask) {
@@ -153,14 +143,14 @@ impl Executor {
             || task.takes_long()
             || self.in_flight > 0
             || (self.machine.may_be_cold() && self.may_read_too_much(&task, bytes))
-            || self.progress.delays_entries.load(Ordering::Relaxed)
+            || self.progress.is_claimed.load(Ordering::Relaxed)
         {
             return self.hand_over(task);
         }
         let reserved = self.machine.reserved_bytes();
         match task.try_execute(&self.machine, OWN_TIMEOUT) {
             Ok(Ok(applied)) => {
-                self.applied = applied.or(self.applied);
+                self.applied = applied.map(Ok).or(self.applied.take());
                 self.progress.bytes.fetch_add(bytes, Ordering::Relaxed);
                 self.unseen_bytes += bytes + self.machine.reserved_bytes().wrapping_sub(reserved);
                 if self.unseen_bytes >= WORKER_CHECKS_EVERY_BYTES {
@@ -169,7 +159,7 @@ impl Executor {
                 }
             }
             Ok(Err(task)) => self.hand_over(task),
-            Err(error) => fatal("cannot apply a committed entry", &error),
+            Err(error) => self.applied = Some(Err(error)),
         }
     }
 
@@ -196,8 +186,8 @@ impl Executor {
         self.in_flight -= 1;
     }
 
-    /// Returns how far the driver has executed, if it has executed anything since the last call.
-    pub(crate) fn take_applied(&mut self) -> Option<Applied> {
+    /// Returns how far the driver has executed, if it has executed anything since the last call. Call it after each task: an error is fatal.
+    pub(crate) fn take_applied(&mut self) -> Option<storage::Result<Applied>> {
         self.applied.take()
     }
 }
@@ -224,11 +214,7 @@ mod tests {
         let options = DatasetOptions::default();
         let dataset = Dataset::open(FIRST_REGION, engine, options);
         let dataset = Arc::new(RwLock::new(dataset.expect("an empty data set")));
-        Executor::new(
-            Machine::new(dataset),
-            Arc::default(),
-            ApplyProgress::default(),
-        )
+        Executor::new(Machine::new(dataset), &WorkerLink::new(drop))
     }
 
     fn task(index: u64, value: &[u8], takes_long: bool) -> ApplyTask {
@@ -267,7 +253,8 @@ mod tests {
     fn outcome(executor: &mut Executor) -> (Option<LogIndex>, Vec<ApplyMessage>) {
         let mut given = Vec::new();
         executor.worker.take(&mut given, Duration::ZERO);
-        (executor.take_applied().map(|applied| applied.index), given)
+        let applied = executor.take_applied().transpose().expect("no error");
+        (applied.map(|applied| applied.index), given)
     }
 
     #[test]
@@ -304,7 +291,8 @@ mod tests {
         let mut executor = executor();
         let execute = |executor: &mut Executor, task| {
             executor.execute(task);
-            executor.take_applied().map(|it| it.index.get())
+            let applied = executor.take_applied().transpose().expect("no error");
+            applied.map(|it| it.index.get())
         };
         executor.allow_postponing(true);
         assert_eq!(execute(&mut executor, task(1, b"value", false)), None);
@@ -318,13 +306,13 @@ mod tests {
         assert_eq!(execute(&mut executor, task(5, b"value", false)), None);
         executor.execute(task(6, b"value", true));
         executor.execute(task(7, b"value", false));
-        executor.quiesce(crossbeam_channel::bounded(1).0);
+        executor.hand_over_postponed();
         let sizes = |message: &ApplyMessage| match message {
             ApplyMessage::Task(task) => task.entries.len(),
             _ => 0,
         };
         let given = outcome(&mut executor).1;
-        assert_eq!(given.iter().map(sizes).collect::<Vec<_>>(), [3, 0]);
+        assert_eq!(given.iter().map(sizes).collect::<Vec<_>>(), [3]);
     }
 
     #[test]
@@ -379,10 +367,7 @@ mod tests {
     #[test]
     fn the_worker_gets_all_entries_while_it_delays_some() {
         let mut executor = executor();
-        executor
-            .progress
-            .delays_entries
-            .store(true, Ordering::Relaxed);
+        executor.progress.is_claimed.store(true, Ordering::Relaxed);
         executor.execute(task(1, b"value", false));
         assert!(matches!(
             outcome(&mut executor).1[..],

@@ -4,6 +4,7 @@ pub(crate) mod budget;
 pub(crate) mod checkpoint;
 pub(crate) mod executor;
 pub(crate) mod idle;
+pub(crate) mod link;
 pub(crate) mod loader;
 pub(crate) mod memory_budget;
 pub(crate) mod read_ahead;
@@ -15,26 +16,26 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::Sender;
-use keyspace::dataset::{CheckpointDone, CleanupDone, Dataset, Garbage, Resource};
+use keyspace::dataset::{CheckpointDone, Dataset, Garbage, Resource};
 use os::cpu::process_cpu;
 use os::{allocator, beat};
 use parking_lot::RwLock;
 use state_machine::{FULL_BYTES, Machine};
-use storage::engine::DeadPart;
+use storage::engine::{DeadPart, Engine};
 use storage::ids::LogIndex;
+use storage::peer_storage::InstallStep;
 use storage::sum::SumShare;
 
 pub(crate) use self::task::bind_resp_term;
 pub use self::task::{Applied, ApplyTask, Callback, CommittedEntry, ReadCallback};
 use crate::apply::budget::RegionBudget;
 use crate::apply::checkpoint::CheckpointJob;
-use crate::apply::executor::ApplyProgress;
 use crate::apply::idle::{IdleWatch, IdleWork};
+use crate::apply::link::{ApplyMessage, ApplyReport, WorkerLink};
 use crate::apply::loader::Loader;
 use crate::apply::read_ahead::ApplyReadAhead;
 use crate::config::StoreOptions;
 use crate::fatal::fatal;
-use crate::queue::MpscQueue;
 
 /// The most records that are loaded or promoted between two checks of the inbox.
 const UPKEEP_BUDGET: usize = 256;
@@ -69,77 +70,46 @@ const LONGEST_LOADING: Duration = Duration::from_millis(250);
 /// The stubs after which a checkpoint is due. They take a few megabytes in the memtable of the log.
 const MOST_STUBS: u64 = 16 << 10;
 
-/// A message to the apply worker.
-pub(crate) enum ApplyMessage {
-    Task(ApplyTask),
-    /// The driver or another Region has executed entries: check whether a checkpoint is due, or memory is over its limit.
-    Check,
-    /// The checkpoint thread has finished.
-    CheckpointDone(CheckpointDone),
-    /// The checkpoint thread has deleted obsolete records.
-    CleanupDone(CleanupDone),
-    /// Start a checkpoint now; answer with the index that is durable then.
-    Checkpoint(Box<dyn FnOnce(LogIndex) + Send>),
-    /// Answer when all earlier tasks are executed and no checkpoint is under way.
-    Quiesce(Sender<()>),
-    /// Open the memory again from the kv engine, then answer.
-    Reopen(Sender<storage::Result<()>>),
-    Stop,
-}
-
-/// A report of the apply worker.
-pub(crate) enum ApplyReport {
-    /// It has executed a task; `None` if the task was empty.
-    Applied(Option<Applied>),
-    /// It has executed the first entries of a task, and will continue it.
-    AppliedSome(Option<Applied>),
-    /// A checkpoint at this index is durable.
-    Checkpointed(LogIndex),
-}
-
 /// Opens the Region's memory from the kv engine.
 pub type OpenDataset = Arc<dyn Fn() -> storage::Result<Dataset> + Send + Sync>;
 
 /// The worker's state; [`ApplyWorker::run`] is its thread.
 pub(crate) struct ApplyWorker {
-    pub(crate) machine: Machine,
-    pub(crate) open: OpenDataset,
-    pub(crate) inbox: Arc<MpscQueue<ApplyMessage>>,
-    /// Passes a report to the Peer's driver.
-    pub(crate) report: Box<dyn Fn(ApplyReport) + Send>,
-    pub(crate) checkpoints: Sender<CheckpointJob>,
-    pub(crate) options: StoreOptions,
+    machine: Machine,
+    open: OpenDataset,
+    link: WorkerLink,
+    checkpoints: Sender<CheckpointJob>,
+    options: StoreOptions,
     /// Whether a checkpoint is under way.
-    pub(crate) checkpointing: bool,
+    checkpointing: bool,
     /// Whether obsolete records are being deleted.
-    pub(crate) cleaning: bool,
+    cleaning: bool,
     /// Whether a snapshot is replacing the kv engine's records. Nothing may be written there meanwhile: the older records from this memory
     /// would override the snapshot's.
-    pub(crate) replacing: bool,
-    pub(crate) last_checkpoint: Instant,
-    pub(crate) last_upkeep: Instant,
+    replacing: bool,
+    last_checkpoint: Instant,
+    last_upkeep: Instant,
     /// A checkpoint has ended since the last upkeep, so the objects that it saved may be dropped.
-    pub(crate) has_clean: bool,
+    has_clean: bool,
     /// The last check for dead records. `None` at first, so that the leftovers of the previous process are checked at once.
-    pub(crate) last_reclaim: Option<Instant>,
-    pub(crate) purges: Purges,
-    pub(crate) progress: ApplyProgress,
-    pub(crate) waiting: CheckpointWaiters,
+    last_reclaim: Option<Instant>,
+    purges: Purges,
+    waiting: CheckpointWaiters,
     /// False when the memory holds every record of the kv engine.
-    pub(crate) loading: bool,
+    loading: bool,
     /// When a cache last began to scan for keys that it lacks.
-    pub(crate) last_load: Instant,
-    pub(crate) budget: RegionBudget,
-    pub(crate) loader: Loader,
-    pub(crate) read_ahead: ApplyReadAhead,
-    pub(crate) idle_watch: IdleWatch,
+    last_load: Instant,
+    budget: RegionBudget,
+    loader: Loader,
+    read_ahead: ApplyReadAhead,
+    idle_watch: IdleWatch,
     /// Messages that wait until the current checkpoint is durable, because the next write set is already too large.
-    pub(crate) delayed: VecDeque<ApplyMessage>,
+    delayed: VecDeque<ApplyMessage>,
 }
 
 /// Detects that moves have ended: no key was purged between two checks for dead records. Also paces those checks.
 #[derive(Default)]
-pub(crate) struct Purges {
+struct Purges {
     seen: LogIndex,
     reclaimed: LogIndex,
     /// The checkpoint at the last check, and how many checks have seen it.
@@ -166,19 +136,54 @@ impl Purges {
 
 /// The callers that wait for the current checkpoint, or for the next one.
 #[derive(Default)]
-pub(crate) struct CheckpointWaiters {
-    quiesce: Vec<Sender<()>>,
+struct CheckpointWaiters {
+    install: Option<InstallStep>,
     checkpoint: Vec<Box<dyn FnOnce(LogIndex) + Send>>,
     /// Callers that asked during a checkpoint. They wait for a newer one.
     next_checkpoint: Vec<Box<dyn FnOnce(LogIndex) + Send>>,
 }
 
 impl ApplyWorker {
+    pub(crate) fn new(
+        machine: Machine,
+        open: OpenDataset,
+        link: WorkerLink,
+        checkpoints: Sender<CheckpointJob>,
+        options: StoreOptions,
+        budget: RegionBudget,
+        kv: Arc<dyn Engine>,
+    ) -> Self {
+        let now = Instant::now();
+        Self {
+            machine,
+            open,
+            link,
+            checkpoints,
+            options,
+            checkpointing: false,
+            cleaning: false,
+            replacing: false,
+            last_checkpoint: now,
+            last_upkeep: now,
+            has_clean: false,
+            last_reclaim: None,
+            purges: Purges::default(),
+            waiting: CheckpointWaiters::default(),
+            loading: true,
+            last_load: now,
+            budget,
+            loader: Loader::default(),
+            read_ahead: ApplyReadAhead::new(kv),
+            idle_watch: IdleWatch::new(now),
+            delayed: VecDeque::new(),
+        }
+    }
+
     pub(crate) fn run(mut self) {
         let mut messages = Vec::new();
         let (mut idle, mut worked_at, mut seen_bytes) = (IDLE, Instant::now(), 0);
         loop {
-            self.inbox.take(&mut messages, idle);
+            self.link.take(&mut messages, idle);
             let waited = messages.is_empty();
             for message in messages.iter().filter(|_| self.machine.may_be_cold()) {
                 if let ApplyMessage::Task(task) = message {
@@ -205,7 +210,7 @@ impl ApplyWorker {
             // An idle worker does upkeep continuously, a slice at a time. A busy worker does a slice at intervals.
             let busy = ((waited || self.upkeep_is_due()) && self.upkeep()) || fills;
             // The driver executes small entries without notifying the worker.
-            let bytes = self.progress.bytes.load(Ordering::Relaxed);
+            let bytes = self.link.progress.bytes.load(Ordering::Relaxed);
             if std::mem::replace(&mut seen_bytes, bytes) != bytes || busy || !waited {
                 worked_at = Instant::now();
             }
@@ -285,10 +290,7 @@ impl ApplyWorker {
 
     /// Publishes whether entries are delayed, so that the driver does not execute any itself.
     fn publish_is_behind(&self) {
-        let delays_entries = !self.delayed.is_empty() || self.is_behind();
-        self.progress
-            .delays_entries
-            .store(delays_entries, Ordering::Relaxed);
+        (self.link).claim_entries(!self.delayed.is_empty() || self.is_behind());
     }
 
     /// Small entries may change much data, and a node that catches up gets many at once. So a task pauses for checkpoints, and
@@ -307,13 +309,14 @@ impl ApplyWorker {
         if let Some(applied) = applied {
             self.read_ahead.on_applied(applied.index);
         }
-        self.progress
+        self.link
+            .progress
             .bytes
             .fetch_add(bytes - task.size_bytes(), Ordering::Relaxed);
         if task.entries.is_empty() {
-            (self.report)(ApplyReport::Applied(applied));
+            self.link.report(ApplyReport::Applied(applied));
         } else {
-            (self.report)(ApplyReport::AppliedSome(applied));
+            self.link.report(ApplyReport::AppliedSome(applied));
             self.delayed.push_front(ApplyMessage::Task(task));
         }
         if !has_room() {
@@ -339,7 +342,7 @@ impl ApplyWorker {
             ApplyMessage::CleanupDone(done) => {
                 let all_deleted = self.after_disk_write(|dataset| dataset.cleanup_done(done));
                 self.cleaning = false;
-                self.answer_quiesce();
+                self.install_if_quiet();
                 if all_deleted {
                     self.reclaim(DeadPart::Half);
                 }
@@ -351,26 +354,9 @@ impl ApplyWorker {
                 self.waiting.checkpoint.push(callback);
                 self.start_checkpoint();
             }
-            ApplyMessage::Quiesce(done) => {
-                self.waiting.quiesce.push(done);
-                self.answer_quiesce();
-            }
-            ApplyMessage::Reopen(done) => {
-                self.machine.pending_requests().forget();
-                let result = (self.open)().and_then(|mut dataset| {
-                    self.machine.note_cold(&dataset);
-                    let mut place = self.machine.change();
-                    dataset.succeed(&place);
-                    *place = dataset;
-                    self.machine.pressure().check(&place);
-                    self.machine.note_replaced(&place)
-                });
-                allocator::ask_all();
-                self.loading = true;
-                self.replacing = false;
-                // The store thread waits for this answer; if it is gone the node is stopping.
-                let _ = done.send(result);
-                self.next_checkpoint();
+            ApplyMessage::Install(step) => {
+                self.waiting.install = Some(step);
+                self.install_if_quiet();
             }
             ApplyMessage::Check | ApplyMessage::Stop => {}
         }
@@ -428,7 +414,7 @@ impl ApplyWorker {
             .objects_to_free
             .fetch_add(objects, Ordering::Relaxed);
         // Start no background job while a snapshot waits for the engine, or is being installed.
-        let may_work = self.waiting.quiesce.is_empty() && !self.replacing;
+        let may_work = self.waiting.install.is_none() && !self.replacing;
         let cleanup = may_work.then(|| dataset.next_cleanup()).flatten();
         let load = match (may_work && self.loader.is_idle()).then(|| dataset.next_load()) {
             Some(Ok(load)) => load,
@@ -510,7 +496,7 @@ impl ApplyWorker {
         }
         let now = Instant::now();
         let aged = changed && now.duration_since(self.last_checkpoint) >= interval;
-        let applied_bytes = self.progress.bytes.load(Ordering::Relaxed);
+        let applied_bytes = self.link.progress.bytes.load(Ordering::Relaxed);
         self.budget.applied.set(applied_bytes as u64);
         let fills =
             |share: &SumShare, bytes: usize| bytes as u64 >= share.allowance(limit as u64).max(1);
@@ -539,12 +525,13 @@ impl ApplyWorker {
         dataset.omits_values()
             && dataset.databases().write_set_records() == 0
             && (entries >= MOST_STUBS
-                || self.progress.bytes.load(Ordering::Relaxed) >= self.options.checkpoint_bytes)
+                || self.link.progress.bytes.load(Ordering::Relaxed)
+                    >= self.options.checkpoint_bytes)
     }
 
     fn start_checkpoint(&mut self) {
         let frozen = self.machine.change().freeze();
-        self.progress.bytes.store(0, Ordering::Relaxed);
+        self.link.progress.bytes.store(0, Ordering::Relaxed);
         self.budget.note_freeze(frozen.is_some());
         match frozen {
             Some(checkpoint) => {
@@ -575,10 +562,10 @@ impl ApplyWorker {
         if flushed || self.options.reserve.headroom_bytes() == 0 {
             self.reclaim(DeadPart::Half);
         }
-        (self.report)(ApplyReport::Checkpointed(index));
+        self.link.report(ApplyReport::Checkpointed(index));
         self.answer_checkpoint();
         self.next_checkpoint();
-        self.answer_quiesce();
+        self.install_if_quiet();
     }
 
     /// Starts a checkpoint if one was requested while that was impossible.
@@ -596,16 +583,35 @@ impl ApplyWorker {
         }
     }
 
-    fn answer_quiesce(&mut self) {
-        if self.checkpointing || self.cleaning {
+    /// Runs the waiting step of an installation, unless the checkpoint thread is writing to the kv engine.
+    fn install_if_quiet(&mut self) {
+        let is_quiet = !self.checkpointing && !self.cleaning;
+        let Some(step) = self.waiting.install.take_if(|_| is_quiet) else {
             return;
+        };
+        let mut result = step.run();
+        match step.is_last() {
+            false => self.replacing = result.is_ok(),
+            true => result = result.and_then(|()| self.reopen()),
         }
-        for done in self.waiting.quiesce.drain(..) {
-            // Until the memory opens again.
-            self.replacing = true;
-            // The store thread waits for this answer; if it is gone the node is stopping.
-            let _ = done.send(());
-        }
+        self.link.report(ApplyReport::Installed(result));
+    }
+
+    /// Opens the memory again, because the kv engine now holds a snapshot.
+    fn reopen(&mut self) -> storage::Result<()> {
+        self.machine.pending_requests().forget();
+        let mut dataset = (self.open)()?;
+        self.machine.note_cold(&dataset);
+        let mut place = self.machine.change();
+        dataset.succeed(&place);
+        *place = dataset;
+        self.machine.pressure().check(&place);
+        self.machine.note_replaced(&place)?;
+        drop(place);
+        allocator::ask_all();
+        (self.loading, self.replacing) = (true, false);
+        self.next_checkpoint();
+        Ok(())
     }
 }
 
@@ -648,48 +654,24 @@ mod tests {
         let (checkpoints, jobs) = unbounded();
         let dir = tempfile::tempdir().expect("a directory");
         let reserve = Reserve::open(dir.path()).expect("there is some space");
-        let inbox = Arc::default();
-        let budget = store.join(&machine, &inbox, &reserve);
-        let worker = ApplyWorker {
-            machine,
-            open,
-            inbox,
-            report: Box::new(drop),
-            checkpoints,
-            options: StoreOptions {
-                reserve: Arc::new(reserve),
-                checkpoint_bytes: 1,
-                checkpoint_interval: Duration::ZERO,
-                log_pin: None,
-                active_expire: Arc::default(),
-            },
-            checkpointing: false,
-            last_reclaim: None,
-            purges: Purges::default(),
-            cleaning: false,
-            replacing: false,
-            last_checkpoint: Instant::now(),
-            last_upkeep: Instant::now(),
-            has_clean: false,
-            progress: ApplyProgress::default(),
-            waiting: CheckpointWaiters::default(),
-            loading: false,
-            last_load: Instant::now(),
-            budget,
-            loader: Loader::default(),
-            read_ahead: ApplyReadAhead::new(MemoryEngine::new()),
-            idle_watch: IdleWatch::new(Instant::now()),
-            delayed: VecDeque::new(),
+        let link = WorkerLink::new(drop);
+        let budget = store.join(&machine, &link.inbox, &reserve);
+        let options = StoreOptions {
+            reserve: Arc::new(reserve),
+            checkpoint_bytes: 1,
+            checkpoint_interval: Duration::ZERO,
+            log_pin: None,
+            active_expire: Arc::default(),
         };
+        let kv = MemoryEngine::new();
+        let worker = ApplyWorker::new(machine, open, link, checkpoints, options, budget, kv);
         (worker, jobs)
     }
 
     #[test]
     fn no_checkpoint_starts_while_a_snapshot_replaces_the_records() {
         let (mut worker, jobs) = worker(&Arc::default());
-        let (done, quiet) = bounded(1);
-        worker.receive(ApplyMessage::Quiesce(done));
-        assert_eq!(quiet.try_recv(), Ok(()), "nothing is under way");
+        worker.replacing = true;
         let (sender, answer) = bounded(1);
         let callback = Box::new(move |index| sender.send(index).expect("the test waits"));
         worker.receive(ApplyMessage::Checkpoint(callback));
@@ -697,9 +679,7 @@ mod tests {
         worker.upkeep();
         assert!(jobs.is_empty(), "its records would win over the snapshot's");
         assert!(answer.is_empty());
-        let (done, reopened) = bounded(1);
-        worker.receive(ApplyMessage::Reopen(done));
-        assert!(reopened.try_recv().is_ok_and(|result| result.is_ok()));
+        worker.reopen().expect("the engine works");
         assert_eq!(
             answer.try_recv(),
             Ok(LogIndex(0)),

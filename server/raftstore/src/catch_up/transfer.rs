@@ -231,7 +231,7 @@ impl Peer {
         if let Some(pending) = self.transfers.pending.take()
             && ![Some(file.index()), accepted].contains(&Some(pending.file.index()))
         {
-            pending.file.discard();
+            self.raw.mut_store().discard(pending.file);
         }
         self.transfers.arriving = None;
         // The file of a snapshot that Raft has accepted must stay until the next Ready installs it.
@@ -313,7 +313,7 @@ impl Peer {
         if !self.installs()
             && let Some(pending) = self.transfers.pending.take_if(is_useless)
         {
-            pending.file.discard();
+            self.raw.mut_store().discard(pending.file);
         }
     }
 }

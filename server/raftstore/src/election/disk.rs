@@ -193,9 +193,9 @@ impl Peer {
         HUNG_TIMEOUTS * self.config.min_timeout_ns() / 1_000
     }
 
-    /// Whether this Peer takes no part in replication, because its disk hangs or is full.
+    /// Whether this Peer takes no part in replication, because its disk hangs or is full, or because it installs a snapshot.
     pub fn is_stalled(&self) -> bool {
-        self.disks.is_stalled || self.waits_for_room()
+        self.disks.is_stalled || self.waits_for_room() || self.installation.is_some()
     }
 
     /// Which writes may be proposed. Both this node's disk and the disks of a majority must have room for them.

@@ -253,6 +253,7 @@ impl Peer {
             index,
             term: self.term(),
             callbacks: vec![callback],
+            pops: Vec::new(),
             timeline: Timeline::proposed(now.monotonic_ns),
         });
     }

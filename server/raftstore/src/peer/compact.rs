@@ -42,10 +42,6 @@ impl Peer {
     /// Compacts the log after a checkpoint up to `index` has become durable. Entries that followers still need are kept, up to
     /// `log_retention_bytes`, or up to `log_limit` for followers that are catching up. A follower that is further behind gets a snapshot.
     pub fn on_checkpoint(&mut self, index: LogIndex) -> storage::Result<()> {
-        if index < self.storage().checkpoint_index() {
-            // A snapshot was installed while this report waited in the inbox.
-            return Ok(());
-        }
         self.raw.mut_store().checkpointed(index);
         // Stubs without their data serve nobody.
         let unavailable = LogIndex(self.storage().first_available().get() - 1);

@@ -7,7 +7,9 @@ pub(crate) mod commit_notices;
 pub(crate) mod compact;
 pub(crate) mod consistency;
 pub mod cut;
+pub(crate) mod disk_tasks;
 pub(crate) mod heartbeats;
+pub(crate) mod install;
 pub(crate) mod large;
 pub(crate) mod lease;
 pub(crate) mod levels;
@@ -17,6 +19,7 @@ pub(crate) mod propose;
 pub(crate) mod read;
 pub(crate) mod ready;
 pub(crate) mod send;
+pub(crate) mod stale;
 pub(crate) mod synced;
 pub(crate) mod timeline;
 
@@ -60,6 +63,7 @@ use crate::peer::compact::LogPin;
 use crate::peer::consistency::Consistency;
 use crate::peer::cut::Stops;
 use crate::peer::heartbeats::Heartbeats;
+use crate::peer::install::Installation;
 use crate::peer::large::InFlightLargeEntry;
 use crate::peer::lease::{Echoes, Lease};
 use crate::peer::levels::Levels;
@@ -67,7 +71,6 @@ use crate::peer::parked::Parked;
 use crate::peer::persist::Unpersisted;
 use crate::peer::propose::PendingProposals;
 use crate::peer::read::PendingReads;
-use crate::peer::ready::DelayedSnapshot;
 use crate::peer::synced::Synced;
 use crate::peer::timeline::{Timeline, WritingTime};
 use crate::time::LogicalTime;
@@ -77,15 +80,13 @@ use crate::time::clocks::Clocks;
 /// The context that the `raft` crate gives to the votes of a transfer of leadership.
 const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 
-/// How long a deposed leader waits for the outcome of its proposals, in multiples of `election-timeout-min-ms` (the loyalty). The outcome
-/// is known once a new leader commits them, or other entries in their place. On a busy machine that takes several elections.
-const STALE_AFTER_LOYALTIES: u64 = 16;
-
 /// An entry that this Peer appended as a leader, and whose outcome it does not know yet.
 pub(crate) struct UncommittedEntry {
     pub(crate) index: LogIndex,
     pub(crate) term: Term,
     pub(crate) callbacks: Vec<Callback>,
+    /// The positions in `callbacks` of blocking commands. Each may have popped an element that only its reply contains.
+    pub(crate) pops: Vec<usize>,
     pub(crate) timeline: Timeline,
 }
 
@@ -138,7 +139,7 @@ pub struct Peer {
     pub(crate) applied: LogIndex,
     pub(crate) apply_lag: ApplyLag,
     pub(crate) unpersisted: Unpersisted,
-    pub(crate) delayed_snapshot: Option<DelayedSnapshot>,
+    pub(crate) installation: Option<Installation>,
     pub(crate) stopped: bool,
     /// The members in the current configuration.
     pub(crate) members: Arc<Members>,
@@ -146,7 +147,7 @@ pub struct Peer {
     /// Whether the Region serves any slot, as of the last executed entry.
     pub(crate) has_slots: bool,
     seen: SeenLeadership,
-    lease: Arc<Lease>,
+    pub(crate) lease: Arc<Lease>,
     pub(crate) echoes: Echoes,
     /// The term, id and newest stamp of the leader that was heard last.
     heard: Option<(u64, u64, u64)>,
@@ -222,7 +223,7 @@ impl Peer {
             applied,
             apply_lag: ApplyLag::default(),
             unpersisted: Unpersisted::default(),
-            delayed_snapshot: None,
+            installation: None,
             stopped: false,
             members: Arc::default(),
             roles: Roles::default(),
@@ -280,11 +281,6 @@ impl Peer {
         self.parked = Parked::of(machine);
         self.memory_only.machine = self.is_root().then(|| machine.clone());
         self.may_be_cold = Arc::clone(machine.cold_flag());
-    }
-
-    /// Uses the node's time from now on. All Peers of a node must share one time, which the Root's Peer steers.
-    pub fn share_time(&mut self, time: Arc<LogicalTime>) {
-        self.time = time;
     }
 
     /// Whether this is the Root's Peer. Only the Root handles bootstrap, clocks, levels, priorities and addresses.
@@ -408,13 +404,7 @@ impl Peer {
         } else if !waits_for_disk {
             self.campaign_if_due(now);
         }
-        // A stalled Peer applies nothing, so it would never learn the outcomes.
-        if (self.stale_deadline_ns)
-            .is_some_and(|deadline| now.monotonic_ns >= deadline || self.is_stalled())
-        {
-            self.stale_deadline_ns = None;
-            self.give_up_stale();
-        }
+        self.tick_stale_proposals(now);
         self.retry_reads();
         self.tick_parked(now);
         self.promote_learner(now);
@@ -424,18 +414,6 @@ impl Peer {
         self.tick_level(now);
         self.tick_memory_only(now);
         self.publish_lease(now);
-    }
-
-    /// Fails the proposals of earlier leaderships whose outcome is still unknown. If this Peer leads again, its newer proposals stay.
-    fn give_up_stale(&mut self) {
-        let led = self.is_leader().then(|| self.term());
-        let pending = std::mem::take(&mut self.pending).into_iter();
-        let (kept, stale): (VecDeque<_>, VecDeque<_>) =
-            pending.partition(|pending| Some(pending.term) == led);
-        self.pending = kept;
-        for callback in stale.into_iter().flat_map(|pending| pending.callbacks) {
-            callback(Err(Error::StaleCommand));
-        }
     }
 
     /// Takes a message from another node. A `MsgSnapshot` comes with the file that was received before it.
@@ -487,8 +465,10 @@ impl Peer {
             return StepResult::Ignored("from a node that is not a member");
         }
         // A Peer that cannot persist has nothing to acknowledge, and entries would pile up in its memory.
-        if self.is_stalled() && kind != MessageType::MsgHeartbeat {
-            return StepResult::Ignored("while the disk is full or hangs");
+        if self.is_stalled()
+            && !matches!(kind, MessageType::MsgHeartbeat | MessageType::MsgSnapshot)
+        {
+            return StepResult::Ignored("while the disk is full, hangs or receives a snapshot");
         }
         if !self.knows_members() && asks_for_a_vote(kind) {
             return StepResult::Ignored("that asks for a vote, before this node knows the members");
@@ -722,8 +702,7 @@ impl Peer {
             if seen.leader == 0 {
                 self.election.on_step_down();
             }
-            let wait_ns = STALE_AFTER_LOYALTIES * self.config.loyalty_ns();
-            self.stale_deadline_ns = Some(now.monotonic_ns + wait_ns);
+            self.await_stale_proposals(now);
         }
         self.batching = Batching::default();
         self.reads.on_leader_change();

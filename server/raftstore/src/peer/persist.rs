@@ -138,14 +138,14 @@ impl Peer {
             took_ns,
         } = outcome
         else {
-            if self.unpersisted.in_flight.is_some() {
+            if self.unpersisted.in_flight.is_some() || self.installation.is_some() {
                 self.unpersisted.note_room(false);
             }
             return true;
         };
         self.raw.mut_store().on_written();
         self.unpersisted.is_disk_slow = is_disk_slow;
-        if self.delayed_snapshot.is_none() {
+        if self.raw.snap().is_none() {
             self.unpersisted.note_room(true);
         }
         let waiters = self.unpersisted.in_flight.take().unwrap_or_default();
@@ -176,10 +176,10 @@ impl Peer {
     }
 
     /// Whether Raft's election timer must stand still. While a vote waits for the disk, the election has not begun for the other voters.
-    /// And a single voter wins at once, which Raft allows only if its whole log is persisted.
+    /// And a single voter wins at once, which Raft allows only if its whole log is persisted. Nor can a Peer lead while it installs a snapshot.
     pub(super) fn must_delay_campaign(&self) -> bool {
-        !self.is_leader()
-            && !self.unpersisted.is_empty()
-            && (self.unpersisted.any(|it| it.changes_vote) || self.is_alone())
+        let waits_for_log = !self.unpersisted.is_empty()
+            && (self.unpersisted.any(|it| it.changes_vote) || self.is_alone());
+        !self.is_leader() && (waits_for_log || self.installation.is_some())
     }
 }

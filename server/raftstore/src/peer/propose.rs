@@ -147,6 +147,8 @@ impl PendingProposals {
 struct Coalesced {
     requests: Vec<Request>,
     callbacks: Vec<Callback>,
+    /// See [`UncommittedEntry::pops`].
+    pops: Vec<usize>,
     bytes: usize,
     /// Counted only while keys are on disk.
     arguments: usize,
@@ -298,6 +300,9 @@ impl Peer {
         coalesced.seed = coalesced.seed.or(seed);
         coalesced.bytes += bytes;
         coalesced.arguments += arguments;
+        if request.waiting.is_some() {
+            coalesced.pops.push(coalesced.callbacks.len());
+        }
         coalesced.requests.push(request);
         coalesced.callbacks.push(callback);
     }
@@ -444,6 +449,7 @@ impl Peer {
                 index,
                 term: self.term(),
                 callbacks: coalesced.callbacks,
+                pops: coalesced.pops,
                 timeline: Timeline::proposed(now.monotonic_ns),
             });
         }

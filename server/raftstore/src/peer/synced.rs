@@ -44,11 +44,6 @@ impl Synced {
         self.own = last;
     }
 
-    /// The end of the sync under way will not be reported.
-    pub(crate) fn miss_sync(&mut self) {
-        self.pending = None;
-    }
-
     pub(crate) fn record(&mut self, voter: PeerId, index: u64) {
         self.reported.insert(voter, LogIndex(index));
     }

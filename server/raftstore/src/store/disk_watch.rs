@@ -1,15 +1,10 @@
 //! Measures the free disk space and the health of the engines, and passes both to the Peers.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
-use storage::engine::Engine;
-use storage::engine::reserve::Reserve;
+use std::sync::atomic::Ordering;
 
 use crate::election::disk::DiskRoom;
-use crate::fatal::fatal;
 use crate::store::driver::Driver;
-use crate::threads::spawn;
+use crate::store::event_loop::EventLoop;
 
 /// What a driver last learned about the disk.
 #[derive(Default)]
@@ -22,53 +17,18 @@ pub(crate) struct Volume {
     read_wait_ms: u64,
 }
 
-/// Watches the disk for all Regions.
-pub(crate) struct DiskWatch {
-    reserve: Arc<Reserve>,
-    /// The reserve is being made larger.
-    restoring: Arc<AtomicBool>,
-}
-
-impl DiskWatch {
-    pub(crate) fn new(reserve: Arc<Reserve>) -> Self {
-        Self {
-            reserve,
-            restoring: Arc::default(),
-        }
-    }
-
+impl EventLoop {
     /// Called once a second: checks the free space and the health of the engines.
-    pub(crate) fn check(&self, raft: &dyn Engine, drivers: &mut [Driver]) {
-        if let Err(error) = self.reserve.check() {
-            tracing::warn!("cannot measure the free disk space: {error}");
+    pub(super) fn check_disk(&mut self) {
+        self.host.measure_space();
+        if let Err(error) = self.raft.check() {
+            (self.host).fail("the storage engine of the Raft log has failed", &error);
         }
-        if let Err(error) = raft.check() {
-            fatal("the storage engine of the Raft log has failed", &error);
-        }
-        drivers.iter_mut().for_each(Driver::check_engine);
-        if drivers
-            .iter()
-            .any(|driver| driver.peer.disks.own_room < DiskRoom::Enough && !driver.volume.is_behind)
-        {
+        self.running.iter_mut().for_each(Driver::check_engine);
+        let lacks_room =
+            |it: &Driver| it.peer.disks.own_room < DiskRoom::Enough && !it.volume.is_behind;
+        if self.running.iter().any(lacks_room) {
             tracing::warn!("the disk is nearly full: writes are refused until there is room");
-        }
-        if self.reserve.can_grow() && !self.restoring.swap(true, Ordering::Relaxed) {
-            self.restore(Arc::clone(&self.reserve));
-        }
-    }
-
-    /// Grows the reserve on another thread, because some file systems can reserve space only by writing it.
-    fn restore(&self, reserve: Arc<Reserve>) {
-        let restoring = Arc::clone(&self.restoring);
-        let started = spawn("reserve", move || {
-            if let Err(error) = reserve.restore() {
-                tracing::warn!("cannot reserve disk space for deletions: {error}");
-            }
-            restoring.store(false, Ordering::Relaxed);
-        });
-        if let Err(error) = started {
-            self.restoring.store(false, Ordering::Relaxed);
-            tracing::error!("cannot start the thread that reserves space: {error}");
         }
     }
 }
@@ -90,7 +50,9 @@ impl Driver {
         self.volume.is_behind = match self.peer.storage().engines().kv.check() {
             Ok(()) => false,
             Err(storage::Error::Full) => true,
-            Err(error) => fatal("the storage engine of the data has failed", &error),
+            Err(error) => self
+                .host()
+                .fail("the storage engine of the data has failed", &error),
         };
         if self.volume.is_behind && !was_behind {
             tracing::error!(
@@ -104,7 +66,7 @@ impl Driver {
     /// Called before each proposal, to pick up the free space that writers measure after each megabyte. A fast load writes hundreds of
     /// megabytes in a second.
     pub(crate) fn follow_disk(&mut self) {
-        let checks = self.options.reserve.checks();
+        let checks = self.host().space_measurements();
         if checks != self.volume.checks {
             self.volume.checks = checks;
             self.judge_room();
@@ -112,17 +74,16 @@ impl Driver {
     }
 
     fn judge_room(&mut self) {
-        let reserve = &self.options.reserve;
-        let headroom = reserve.headroom_bytes();
-        let room = if reserve.is_exhausted() {
+        let space = self.host().free_space();
+        let room = if space.is_exhausted {
             DiskRoom::None
-        } else if headroom == 0 || self.volume.is_behind {
+        } else if space.headroom_bytes == 0 || self.volume.is_behind {
             DiskRoom::Low
         } else {
             DiskRoom::Enough
         };
         self.peer.set_disk_room(room);
-        self.peer.disks.headroom_bytes = Some(headroom);
+        self.peer.disks.headroom_bytes = Some(space.headroom_bytes);
         self.publish_room();
     }
 

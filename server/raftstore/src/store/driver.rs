@@ -1,39 +1,62 @@
 //! Drives one Region's Peer: passes it the incoming events and carries out its decisions. [`crate::store::event_loop`] says when.
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use base::stats::{LatencyEvent, Stats};
-use crossbeam_channel::{Sender, bounded};
+use crossbeam_channel::{Receiver, Sender, bounded};
+use parking_lot::RwLock;
 use state_machine::Machine;
-use tracing::span::EnteredSpan;
-
 use storage::ids::{RegionId, StoreId};
+use storage::peer_storage::{DiskTask, InstallStep};
 use storage::proto::command::RaftMessage;
 use storage::snapshot::SnapshotSource;
 use tokio::sync::watch;
+use tracing::span::EnteredSpan;
 
+use crate::apply::ApplyTask;
 use crate::apply::executor::{DriverThread, Executor};
-use crate::apply::{Applied, ApplyMessage, ApplyReport, ApplyTask};
-use crate::config::StoreOptions;
-use crate::fatal::{fatal, refuse_to_serve};
+use crate::apply::link::{ApplyMessage, ApplyReport, WorkerLink};
+use crate::peer::compact::LogPin;
 use crate::peer::propose::{Proposal, Upkeep};
 use crate::peer::ready::Outbox;
 use crate::peer::{Peer, StepResult};
 use crate::store::StoreTransport;
 use crate::store::disk_watch::Volume;
-use crate::store::inbox::StoreMessage;
+use crate::store::event_loop::EventLoop;
+use crate::store::host::{DiskJob, Host};
+use crate::store::inbox::{Inbox, StoreMessage};
 use crate::store::router::RaftRouter;
 use crate::store::timers::{MAX_SLEEP, Rest};
-use crate::time::clock::Now;
+use crate::time::clock::{Now, Uptime};
 use crate::time::expiry::{ExpiryPace, MAX_EXPIRED_KEYS};
 
-/// The Peer's output in production.
+/// The settings of a Region's driver.
+pub struct DriverOptions {
+    /// Whether the leader removes expired keys on its own.
+    pub active_expire: Arc<AtomicBool>,
+    /// Keeps entries in the log for backups, if backups are enabled.
+    pub log_pin: Option<LogPin>,
+}
+
+/// The connections to a Region's driver.
+pub struct RegionLinks {
+    /// For requests, and the messages of other nodes.
+    pub router: RaftRouter,
+    /// For the Region's apply worker.
+    pub worker: WorkerLink,
+    /// Nothing is ever sent. It is closed when the driver is gone, after its last write.
+    pub(crate) driven: Receiver<()>,
+}
+
+/// Passes the Peer's output on.
 pub(crate) struct DriverOutbox {
     pub(crate) store: StoreId,
     pub(crate) region: RegionId,
     pub(crate) transport: Arc<dyn StoreTransport>,
+    host: Arc<dyn Host>,
+    inbox: Arc<Inbox>,
     pub(crate) stats: Arc<Stats>,
     pub(crate) executor: Executor,
     /// The committed entries of the current Ready. They are executed after the messages of all Regions have left.
@@ -78,17 +101,13 @@ impl Outbox for DriverOutbox {
         assert!(earlier.is_none(), "a task is executed after its Ready");
     }
 
-    fn quiesce(&mut self) {
-        let (done, wait) = bounded(1);
-        self.executor.quiesce(done);
-        // An error means that the worker has stopped, and with it everything that could touch the engine.
-        let _ = wait.recv();
+    fn install(&mut self, step: InstallStep) {
+        self.executor.install(step);
     }
 
-    fn reopen(&mut self) -> storage::Result<()> {
-        let (done, wait) = bounded(1);
-        self.executor.notify(ApplyMessage::Reopen(done));
-        wait.recv().unwrap_or(Ok(()))
+    fn start(&mut self, task: DiskTask) {
+        let job = DiskJob::task(task, Arc::clone(&self.inbox));
+        self.host.start(job);
     }
 }
 
@@ -101,23 +120,91 @@ pub(crate) struct Driver {
     /// The messages taken from the inbox.
     pub(crate) messages: Vec<StoreMessage>,
     pub(crate) peer: Peer,
-    pub(crate) options: StoreOptions,
+    active_expire: Arc<AtomicBool>,
     pub(crate) router: RaftRouter,
-    pub(crate) leader_tx: watch::Sender<Option<StoreId>>,
-    pub(crate) machine: Machine,
-
+    leader_tx: watch::Sender<Option<StoreId>>,
+    machine: Machine,
     /// The `conf_ver` of the members that were published last.
-    pub(crate) published: Option<u64>,
+    published: Option<u64>,
     /// When this node lost its leader, until it knows the next one.
-    pub(crate) leaderless_since: Option<Instant>,
-
+    leaderless_since: Option<Uptime>,
     pub(crate) volume: Volume,
     pub(crate) output: DriverOutbox,
-    /// Closed when the driver is gone.
-    pub(crate) _alive: Sender<()>,
+    /// See [`RegionLinks::driven`].
+    _alive: Sender<()>,
 }
 
 impl Driver {
+    pub(crate) fn new(
+        event_loop: &EventLoop,
+        mut peer: Peer,
+        machine: Machine,
+        options: DriverOptions,
+    ) -> (Self, RegionLinks) {
+        let now = event_loop.host.now();
+        peer.serve(&machine);
+        peer.time = Arc::clone(&event_loop.time);
+        peer.time.observe(machine.dataset().read().now_ms(), now);
+        peer.log_pin.clone_from(&options.log_pin);
+        let inbox = Arc::new(Inbox::new(Arc::clone(&event_loop.calls)));
+        let reports = Arc::clone(&inbox);
+        let worker = WorkerLink::new(move |report| reports.push(StoreMessage::Worker(report)));
+        let ((leader_tx, leader), (alive, driven)) = (watch::channel(None), bounded(0));
+        let router = RaftRouter {
+            inbox: Arc::clone(&inbox),
+            apply: Arc::clone(&worker.inbox),
+            lease: Arc::clone(&peer.lease),
+            status: Arc::new(RwLock::new(peer.status())),
+            leader,
+            time: peer.logical_time(),
+            checkpointed_ms: Arc::new(AtomicU64::new(now.wall_ms)),
+            disk_low: Arc::default(),
+            log_pin: options.log_pin,
+            runner: Weak::new(),
+        };
+        let output = DriverOutbox {
+            store: peer.config.store,
+            region: peer.config.region,
+            transport: Arc::clone(&event_loop.transport),
+            host: Arc::clone(&event_loop.host),
+            inbox,
+            stats: Arc::clone(machine.stats()),
+            executor: Executor::new(machine.clone(), &worker),
+            committed: None,
+        };
+        let driver = Self {
+            has_input: true,
+            rest: Rest::new(now.uptime()),
+            expiry: ExpiryPace::new(now.uptime()),
+            messages: Vec::new(),
+            peer,
+            active_expire: options.active_expire,
+            router: router.clone(),
+            leader_tx,
+            machine,
+            published: None,
+            leaderless_since: None,
+            volume: Volume::default(),
+            output,
+            _alive: alive,
+        };
+        let links = RegionLinks {
+            router,
+            worker,
+            driven,
+        };
+        (driver, links)
+    }
+
+    pub(crate) fn host(&self) -> &dyn Host {
+        &*self.output.host
+    }
+
+    /// Whether the Peer may hear other nodes, given whether the Root's Peer is admitted.
+    pub(crate) fn takes_part(&self, is_root_admitted: bool) -> bool {
+        is_root_admitted || self.peer.is_root()
+    }
+
     /// Log lines name the Region while the returned guard lives.
     pub(crate) fn named(&self) -> EnteredSpan {
         self.peer.span.clone().entered()
@@ -149,8 +236,10 @@ impl Driver {
     }
 
     fn report_applied(&mut self) {
-        if let Some(applied) = self.output.executor.take_applied() {
-            self.peer.on_applied(applied, Now::read());
+        match self.output.executor.take_applied() {
+            Some(Ok(applied)) => self.peer.on_applied(applied, self.host().now()),
+            Some(Err(error)) => self.host().fail("cannot apply a committed entry", &error),
+            None => {}
         }
     }
 
@@ -171,7 +260,7 @@ impl Driver {
             self.output.executor.notify(ApplyMessage::Check);
         }
         if let Some(reason) = self.peer.refusal() {
-            refuse_to_serve(&reason);
+            self.host().refuse_to_serve(&reason);
         }
     }
 
@@ -179,22 +268,31 @@ impl Driver {
     pub(crate) fn handle_ready(&mut self, now: Now) -> bool {
         let _named = self.named();
         let handled = self.peer.handle_raft_ready(now, &mut self.output);
-        handled.unwrap_or_else(|error| fatal("cannot persist the Raft log", &error))
+        handled.unwrap_or_else(|error| self.host().fail("cannot persist the Raft log", &error))
     }
 
-    /// Handles the Ready that brings a snapshot, away from the store thread.
-    pub(crate) fn install(&mut self) {
-        self.peer.synced.miss_sync();
-        self.handle_ready(Now::read());
-        self.after_ready();
-    }
-
-    /// Handles the worker's report that it has executed a task.
-    fn on_reported(&mut self, applied: Option<Applied>, now: Now) {
-        // A report may be older than a snapshot that was installed while it waited in the inbox.
-        if let Some(applied) = applied.filter(|applied| applied.index > self.peer.applied()) {
-            self.peer.on_applied(applied, now);
-        }
+    fn on_report(&mut self, report: ApplyReport, now: Now) {
+        let (what, result) = match report {
+            ApplyReport::Applied(applied) => {
+                self.output.executor.reported();
+                return self.on_report(ApplyReport::AppliedSome(applied), now);
+            }
+            ApplyReport::AppliedSome(applied) => {
+                return applied
+                    .into_iter()
+                    .for_each(|it| self.peer.on_applied(it, now));
+            }
+            ApplyReport::Checkpointed(index) => {
+                (self.router.checkpointed_ms).store(now.wall_ms, Ordering::Relaxed);
+                let compacted = self.peer.on_checkpoint(index);
+                ("cannot compact the Raft log", compacted)
+            }
+            ApplyReport::Installed(result) => {
+                let noted = self.peer.on_install_step(result, now);
+                ("cannot install a snapshot", noted)
+            }
+        };
+        result.unwrap_or_else(|error| self.host().fail(what, &error));
     }
 
     /// Hands the taken messages to the Peer. Messages of other nodes are dropped unless it `takes_part`. Returns false if it has stopped.
@@ -220,24 +318,11 @@ impl Driver {
                 StoreMessage::Gone(store) => self.peer.report_gone(store),
                 StoreMessage::BarBootstrap(by, is_barred) => self.peer.bar_bootstrap(by, is_barred),
                 StoreMessage::SnapshotSent { to, ok } => self.peer.report_snapshot(to, ok),
-                StoreMessage::Worker(ApplyReport::Applied(applied)) => {
-                    self.output.executor.reported();
-                    self.on_reported(applied, now);
-                }
-                StoreMessage::Worker(ApplyReport::AppliedSome(applied)) => {
-                    self.on_reported(applied, now)
-                }
-                StoreMessage::Worker(ApplyReport::Checkpointed(index)) => {
-                    self.router
-                        .checkpointed_ms
-                        .store(now.wall_ms, Ordering::Relaxed);
-                    if let Err(error) = self.peer.on_checkpoint(index) {
-                        fatal("cannot compact the Raft log", &error);
-                    }
-                }
+                StoreMessage::Worker(report) => self.on_report(report, now),
+                StoreMessage::Disk(result) => (self.peer.on_disk_task(result))
+                    .unwrap_or_else(|error| self.host().fail("cannot read the Raft state", &error)),
                 StoreMessage::Transfer(to) => self.peer.transfer_leader_to(to, now),
                 StoreMessage::WantSynced(index) => self.peer.want_synced(index),
-
                 StoreMessage::Wake => {}
                 StoreMessage::Stopping => self.peer.begin_to_stop(),
                 StoreMessage::Stop => goes_on = false,
@@ -274,18 +359,18 @@ impl Driver {
     }
 
     /// Proposes the removal of expired keys, if a search is due.
-    pub(crate) fn propose_expired(&mut self, now: Now, instant: Instant) {
-        let pace = &mut self.expiry;
-        if !pace.is_due(self.peer.applied(), instant) {
+    pub(crate) fn propose_expired(&mut self, now: Now) {
+        let (pace, uptime) = (&mut self.expiry, now.uptime());
+        if !pace.is_due(self.peer.applied(), uptime) {
             return;
         }
-        if !self.peer.is_leader() || !self.options.active_expire.load(Ordering::Relaxed) {
-            pace.found(&[], instant);
+        if !self.peer.is_leader() || !self.active_expire.load(Ordering::Relaxed) {
+            pace.found(&[], uptime);
             // On a leader, active expiry may be turned on again at any time.
             pace.is_near = self.peer.is_leader();
             return;
         }
-        let Some(dataset) = pace.lock(self.machine.dataset(), instant) else {
+        let Some(dataset) = pace.lock(self.machine.dataset(), uptime) else {
             return;
         };
         let now_ms = self.router.time.at(now).max(dataset.now_ms());
@@ -293,7 +378,7 @@ impl Driver {
         let soon_ms = now_ms + 2 * MAX_SLEEP.as_millis() as u64;
         pace.is_near = !dataset.expired(soon_ms, 1).is_empty();
         drop(dataset);
-        pace.found(&keys, instant);
+        pace.found(&keys, uptime);
         if !keys.is_empty() {
             pace.removed_by(self.peer.propose_work(Upkeep::DeleteExpired(keys), now));
         }
@@ -324,15 +409,11 @@ impl Driver {
             }
             self.publish_status();
             self.leader_tx.send_replace(leader);
-            let lost = std::mem::replace(
-                &mut self.leaderless_since,
-                leader.is_none().then(Instant::now),
-            );
-            if let Some(lost) = lost {
-                self.output
-                    .stats
-                    .events
-                    .record(LatencyEvent::Election, lost.elapsed());
+            let uptime = self.host().uptime();
+            let since = leader.is_none().then_some(uptime);
+            if let Some(lost) = std::mem::replace(&mut self.leaderless_since, since) {
+                let took = uptime.saturating_sub(lost);
+                (self.output.stats.events).record(LatencyEvent::Election, took);
             }
         }
     }

@@ -5,20 +5,28 @@ use std::sync::Arc;
 use os::notifier::{self, Notifier};
 use parking_lot::Mutex;
 use storage::ids::{LogIndex, StoreId, Term};
-use storage::peer_storage::LargeEntry;
+use storage::peer_storage::{DiskResult, LargeEntry};
 use storage::proto::command::RaftMessage;
 use storage::snapshot::ReceivedSnapshot;
 
-use crate::apply::{ApplyReport, ReadCallback};
+use crate::apply::ReadCallback;
+use crate::apply::link::ApplyReport;
 use crate::peer::propose::Proposal;
 use crate::queue::MpscQueue;
-use crate::store::drivers::WakeReason;
 
 /// The most messages from other nodes that may wait. Further ones are dropped, and Raft sends them again.
 const MAX_WAITING_RAFT_MESSAGES: usize = 16 << 10;
 
 /// The most bytes of proposals that may wait. Further ones are refused as `Busy`, and the connection holds them.
 const MAX_WAITING_PROPOSAL_BYTES: usize = 256 << 20;
+
+/// Why the event loop is woken.
+pub(crate) enum WakeReason {
+    /// An inbox has received a message, or a driver is new.
+    Mail,
+    /// The log was made durable in the background, which took this many nanoseconds.
+    Synced(u64),
+}
 
 /// A message to a Region's driver.
 pub(crate) enum StoreMessage {
@@ -39,6 +47,7 @@ pub(crate) enum StoreMessage {
         ok: bool,
     },
     Worker(ApplyReport),
+    Disk(DiskResult),
     Transfer(StoreId),
     /// A client waits until the logs are synced up to this index.
     WantSynced(LogIndex),

@@ -1,7 +1,7 @@
 //! The handle that connections, the transport and admin commands have on the store thread.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use parking_lot::RwLock;
 use storage::ids::{LogIndex, StoreId, Term};
@@ -10,15 +10,17 @@ use storage::proto::command::RaftMessage;
 use storage::snapshot::ReceivedSnapshot;
 use tokio::sync::watch;
 
-use crate::apply::{ApplyMessage, ReadCallback};
+use crate::apply::ReadCallback;
+use crate::apply::link::ApplyMessage;
 use crate::error::Error;
 use crate::peer::compact::LogPin;
 use crate::peer::lease::Lease;
 use crate::peer::propose::Proposal;
 use crate::queue::MpscQueue;
 use crate::status::{Leadership, Status};
-use crate::store::drivers::{DriverLock, Groups};
 use crate::store::inbox::{Inbox, StoreMessage};
+use crate::store::readies::Groups;
+use crate::store::runner::LoopRunner;
 use crate::time::LogicalTime;
 
 /// A cheap handle to one Region's Peer. Clones share it.
@@ -35,14 +37,14 @@ pub struct RaftRouter {
     /// Whether this node leads and accepts only deletions, because disks are nearly full.
     pub(crate) disk_low: Arc<AtomicBool>,
     pub(crate) log_pin: Option<LogPin>,
-    /// The lock that a thread needs to drive this node's Peers.
-    pub(crate) driver_lock: Arc<DriverLock>,
+    /// Lets another thread drive this node's Peers, while the store thread runs.
+    pub(crate) runner: Weak<LoopRunner>,
 }
 
 /// Proposals that one thread has gathered, by Region.
 #[derive(Default)]
 pub struct GatheredProposals {
-    driver_lock: Option<Arc<DriverLock>>,
+    runner: Option<Arc<LoopRunner>>,
     groups: Groups,
     /// The size of the first group last time, as an estimate for the next ones.
     expected: usize,
@@ -58,8 +60,9 @@ impl GatheredProposals {
         {
             return group.push(proposal);
         }
-        self.driver_lock
-            .get_or_insert_with(|| Arc::clone(&router.driver_lock));
+        if self.runner.is_none() {
+            self.runner = router.runner.upgrade();
+        }
         let mut group = Vec::with_capacity(self.expected);
         group.push(proposal);
         self.groups.push((Arc::clone(&router.inbox), group));
@@ -86,8 +89,8 @@ impl GatheredProposals {
     /// saves two thread switches. If they are small, it also executes them, and calls their callbacks before it returns. If entries wait
     /// for an fsync and `may_wait` is false, it leaves them to the store thread.
     pub fn propose_and_drive(mut self, may_wait: bool) {
-        if let Some(driver_lock) = &self.driver_lock {
-            driver_lock.drive(&mut self.groups, may_wait);
+        if let Some(runner) = &self.runner {
+            runner.drive(&mut self.groups, may_wait);
         }
         for (inbox, proposals) in self.groups {
             inbox.propose(proposals);
@@ -206,6 +209,11 @@ impl RaftRouter {
     /// Reports that this node takes no new clients, so that the others stop sending clients to it.
     pub fn report_stopping(&self) {
         self.inbox.push(StoreMessage::Stopping);
+    }
+
+    /// Stops the Peer: it fails its waiting requests, and closes its log.
+    pub fn stop(&self) {
+        self.inbox.push(StoreMessage::Stop);
     }
 
     /// Asks the Peer on `to` to take over leadership.

@@ -1,8 +1,8 @@
 //! Lets a second thread take over the event loop while the first one waits for the disk.
 //!
 //! The thread that runs the loop also writes the log, because on a fast disk two thread switches per write would cost more than they gain.
-//! It leaves the loop's state here during the write, and usually takes it back. If the disk is known to be slow, or the write takes longer
-//! than [`TAKEOVER_AFTER`], the standby thread takes the state instead. The two threads then swap roles.
+//! It offers the loop here during the write, and usually takes it back. If the disk is known to be slow, or the write takes longer
+//! than [`TAKEOVER_AFTER`], the standby thread takes the loop instead. The two threads then swap roles.
 
 use std::time::Duration;
 
@@ -12,8 +12,9 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 /// The standby thread checks this often, so it takes over after one to two times as long. That is well within a leader's lease.
 const TAKEOVER_AFTER: Duration = Duration::from_millis(20);
 
-struct Slot<T> {
-    offered: Option<T>,
+#[derive(Default)]
+struct Slot {
+    is_offered: bool,
     is_urgent: bool,
     /// Counts the offers, so that the standby thread can tell one long offer from many short ones.
     offers: u64,
@@ -22,32 +23,18 @@ struct Slot<T> {
     is_closed: bool,
 }
 
-/// Passes a value between two threads.
-pub(crate) struct Standby<T> {
-    slot: Mutex<Slot<T>>,
+/// Passes the duty to run the event loop between two threads.
+#[derive(Default)]
+pub(crate) struct Standby {
+    slot: Mutex<Slot>,
     changed: Condvar,
 }
 
-impl<T> Default for Standby<T> {
-    fn default() -> Self {
-        Self {
-            slot: Mutex::new(Slot {
-                offered: None,
-                is_urgent: false,
-                offers: 0,
-                is_asleep: false,
-                is_closed: false,
-            }),
-            changed: Condvar::new(),
-        }
-    }
-}
-
-impl<T> Standby<T> {
-    /// Leaves `value` for the other thread. It takes an urgent offer at once.
-    pub(crate) fn offer(&self, value: T, is_urgent: bool) {
+impl Standby {
+    /// Offers the loop to the other thread. It takes an urgent offer at once.
+    pub(crate) fn offer(&self, is_urgent: bool) {
         let mut slot = self.slot.lock();
-        (slot.offered, slot.is_urgent) = (Some(value), is_urgent);
+        (slot.is_offered, slot.is_urgent) = (true, is_urgent);
         slot.offers += 1;
         let wakes = std::mem::take(&mut slot.is_asleep) || is_urgent;
         drop(slot);
@@ -56,23 +43,23 @@ impl<T> Standby<T> {
         }
     }
 
-    /// Takes the value back, unless the other thread has it.
-    pub(crate) fn reclaim(&self) -> Option<T> {
-        self.slot.lock().offered.take()
+    /// Takes the loop back. Returns false if the other thread has it.
+    pub(crate) fn reclaim(&self) -> bool {
+        std::mem::take(&mut self.slot.lock().is_offered)
     }
 
     /// Whether the other thread has taken the last offer.
     pub(crate) fn is_taken(&self) -> bool {
-        self.slot.lock().offered.is_none()
+        !self.slot.lock().is_offered
     }
 
-    /// Waits for an offer that is urgent, or has been open for long. Returns `None` after [`Self::close`].
-    pub(crate) fn take_over(&self) -> Option<T> {
+    /// Waits for an offer that is urgent, or has been open for long. Returns false after [`Self::close`].
+    pub(crate) fn take_over(&self) -> bool {
         let (mut slot, mut seen) = (self.slot.lock(), None);
         while !slot.is_closed {
             let is_unchanged = seen.replace(slot.offers) == Some(slot.offers);
-            if slot.offered.is_some() && (slot.is_urgent || is_unchanged) {
-                return slot.offered.take();
+            if slot.is_offered && (slot.is_urgent || is_unchanged) {
+                return std::mem::take(&mut slot.is_offered);
             }
             if is_unchanged {
                 slot.is_asleep = true;
@@ -83,7 +70,7 @@ impl<T> Standby<T> {
                 self.changed.wait_for(&mut slot, TAKEOVER_AFTER);
             }
         }
-        None
+        false
     }
 
     /// Ends the standby thread's wait.
@@ -100,17 +87,17 @@ mod tests {
     #[test]
     fn an_offer_that_is_not_reclaimed_reaches_the_standby_thread() {
         let standby = Standby::default();
-        standby.offer(1, false);
-        assert_eq!(standby.reclaim(), Some(1));
+        standby.offer(false);
+        assert!(standby.reclaim());
         for is_urgent in [false, true] {
             std::thread::scope(|scope| {
                 let taken = scope.spawn(|| standby.take_over());
-                standby.offer(2, is_urgent);
-                assert_eq!(taken.join().expect("no panic"), Some(2));
+                standby.offer(is_urgent);
+                assert!(taken.join().expect("no panic"));
             });
-            assert_eq!(standby.reclaim(), None);
+            assert!(!standby.reclaim());
         }
         standby.close();
-        assert_eq!(standby.take_over(), None);
+        assert!(!standby.take_over());
     }
 }

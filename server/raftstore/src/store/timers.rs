@@ -4,11 +4,12 @@
 //! When it wakes, it runs those ticks before it handles any message, so ticks and messages keep their order. The lease depends on this: a
 //! voter counts its loyalty in ticks since it heard from the leader.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use storage::ids::LogIndex;
 
 use crate::peer::Peer;
+use crate::time::clock::Uptime;
 use crate::time::expiry::ExpiryPace;
 
 /// A node is calm when its log has not grown for this long.
@@ -23,14 +24,14 @@ const TICKS_ALONE: u32 = 5;
 /// Raft's ticks. No tick runs before its time, and their times are at least `length` apart.
 pub(crate) struct Ticks {
     length: Duration,
-    due: Instant,
+    due: Uptime,
     /// How many of the next ticks the thread plans to sleep through.
     deferred: u32,
 }
 
 impl Ticks {
     /// True once for each tick that was slept through on purpose.
-    pub(crate) fn take_deferred(&mut self, now: Instant) -> bool {
+    pub(crate) fn take_deferred(&mut self, now: Uptime) -> bool {
         let is_due = self.deferred > 0 && now >= self.due;
         if is_due {
             self.deferred -= 1;
@@ -40,7 +41,7 @@ impl Ticks {
     }
 
     /// True if a tick is due. Ticks that were missed in a stall are skipped.
-    pub(crate) fn take(&mut self, now: Instant) -> bool {
+    pub(crate) fn take(&mut self, now: Uptime) -> bool {
         let is_due = now >= self.due;
         if is_due {
             self.due = now + self.length;
@@ -49,7 +50,7 @@ impl Ticks {
     }
 
     /// Defers the next `ticks` ticks, and returns the time of the first tick after them.
-    fn defer(&mut self, ticks: u32) -> Instant {
+    fn defer(&mut self, ticks: u32) -> Uptime {
         self.deferred = ticks;
         self.due + self.length * ticks
     }
@@ -58,16 +59,16 @@ impl Ticks {
 /// When the periodic duties are due next. All Peers of a node tick together.
 pub(crate) struct Timers {
     /// When the thread wakes although nothing has arrived.
-    pub(crate) wake: Instant,
+    pub(crate) wake: Uptime,
     pub(crate) ticks: Ticks,
 
-    pub(crate) disk: Instant,
+    pub(crate) disk: Uptime,
     /// The next sync of the log, with `everysec`.
-    pub(crate) sync: Option<Instant>,
+    pub(crate) sync: Option<Uptime>,
 }
 
 impl Timers {
-    pub(crate) fn new(tick: Duration, now: Instant) -> Self {
+    pub(crate) fn new(tick: Duration, now: Uptime) -> Self {
         Self {
             wake: now + tick,
             ticks: Ticks {
@@ -82,7 +83,7 @@ impl Timers {
     }
 
     /// Sets [`Self::wake`] for the Peer that can sleep least.
-    pub(crate) fn plan_sleep(&mut self, sleeps: impl Iterator<Item = Sleep>, now: Instant) {
+    pub(crate) fn plan_sleep(&mut self, sleeps: impl Iterator<Item = Sleep>, now: Uptime) {
         let next_tick = self.ticks.defer(0);
         let (mut wake, mut deferred) = (now + MAX_SLEEP, None::<u32>);
         for sleep in sleeps {
@@ -97,7 +98,7 @@ impl Timers {
             }
         }
         let tick = deferred.map(|ticks| self.ticks.defer(ticks));
-        self.wake = tick.into_iter().chain(self.sync).fold(wake, Instant::min);
+        self.wake = tick.into_iter().chain(self.sync).fold(wake, Duration::min);
     }
 }
 
@@ -107,7 +108,7 @@ pub(crate) enum Sleep {
     /// Sleep through this many ticks, and run them on waking.
     Ticks(u32),
     /// The Region's only member needs few ticks, but must search for expired keys at this time.
-    Until(Instant),
+    Until(Uptime),
     /// The Region's only member is calm: sleep as long as allowed.
     Long,
 }
@@ -117,11 +118,11 @@ pub(crate) struct Rest {
     pub(crate) is_idle: bool,
     pub(crate) sleep: Sleep,
     /// The end of the log, and when it was first seen.
-    log_end: (LogIndex, Instant),
+    log_end: (LogIndex, Uptime),
 }
 
 impl Rest {
-    pub(crate) fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Uptime) -> Self {
         Self {
             is_idle: false,
             sleep: Sleep::Ticks(0),
@@ -130,7 +131,7 @@ impl Rest {
     }
 
     /// Called whenever the store thread has driven the Peer.
-    pub(crate) fn check(&mut self, peer: &Peer, expiry: &ExpiryPace, now: Instant) {
+    pub(crate) fn check(&mut self, peer: &Peer, expiry: &ExpiryPace, now: Uptime) {
         let last = peer.storage().last_index();
         if last != self.log_end.0 {
             self.log_end = (last, now);
@@ -186,13 +187,13 @@ mod tests {
 
     const TICK: Duration = Duration::from_millis(10);
 
-    fn deferred_until(ticks: &mut Ticks, now: Instant) -> usize {
+    fn deferred_until(ticks: &mut Ticks, now: Uptime) -> usize {
         std::iter::from_fn(|| ticks.take_deferred(now).then_some(())).count()
     }
 
     #[test]
     fn a_stall_brings_only_the_deferred_ticks_and_one_more() {
-        let start = Instant::now();
+        let start = Duration::ZERO;
         let mut ticks = Timers::new(TICK, start).ticks;
         assert_eq!(ticks.defer(4), start + 5 * TICK);
         let late = start + 500 * TICK;
@@ -203,7 +204,7 @@ mod tests {
 
     #[test]
     fn a_message_in_a_long_sleep_neither_loses_ticks_nor_hastens_them() {
-        let start = Instant::now();
+        let start = Duration::ZERO;
         let mut ticks = Timers::new(TICK, start).ticks;
         ticks.defer(4);
         let early = start + TICK * 29 / 10;
@@ -214,7 +215,7 @@ mod tests {
 
     #[test]
     fn votes_are_refused_for_the_whole_lease_whenever_the_thread_wakes() {
-        let (mut now, mut seed) = (Instant::now(), 1);
+        let (mut now, mut seed) = (Duration::ZERO, 1);
         let mut draw = |below: u64| storage::random::next(&mut seed) % below;
         let mut ticks = Timers::new(TICK, now).ticks;
         let (mut heard, mut ticks_since) = (now, 0);

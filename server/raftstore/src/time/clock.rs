@@ -1,6 +1,6 @@
 //! The two clocks that a driver passes to its Peer, which never reads a clock itself. `crate::time` derives the Region's time.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The readings of a [`Now`] are at most this far apart.
 const READ_WITHIN_NS: u64 = 500_000;
@@ -21,6 +21,9 @@ pub fn wall_ms() -> u64 {
         .map_or(0, |since| since.as_millis() as u64)
 }
 
+/// A point in time, as a reading of [`monotonic_ns`].
+pub(crate) type Uptime = Duration;
+
 /// One reading of both clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
@@ -34,6 +37,10 @@ impl Now {
     /// Reads both clocks.
     pub fn read() -> Self {
         Self::read_from(monotonic_ns, wall_ms)
+    }
+
+    pub(crate) fn uptime(self) -> Uptime {
+        Duration::from_nanos(self.monotonic_ns)
     }
 
     /// Reads both clocks, and repeats after a stall between the readings, which would look like a jump of the wall clock.

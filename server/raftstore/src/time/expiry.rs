@@ -3,12 +3,14 @@
 //! The search normally runs every [`INTERVAL`]. That is too slow when many keys expire. So if a search leaves some behind, the next one
 //! starts as soon as the keys already found are removed. It runs at most every [`BUSY_INTERVAL`], so that commands are executed in between.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use keyspace::dataset::Dataset;
 use parking_lot::{RwLock, RwLockReadGuard};
 use storage::ids::LogIndex;
 use storage::proto::command::ExpiredKey;
+
+use crate::time::clock::Uptime;
 
 /// The most keys in one DeleteExpired entry. Executing it takes a millisecond or two, and commands wait meanwhile.
 pub(crate) const MAX_EXPIRED_KEYS: usize = 2048;
@@ -29,7 +31,7 @@ const LOCK_LIMIT: Duration = Duration::from_millis(2);
 /// Decides when the leader next searches for expired keys.
 pub(crate) struct ExpiryPace {
     /// The earliest time of the next search.
-    pub(crate) due: Instant,
+    pub(crate) due: Uptime,
     /// The entry that removes the keys found last. Until it is executed, a search would find the same keys.
     removal: Option<LogIndex>,
     missed: u32,
@@ -38,7 +40,7 @@ pub(crate) struct ExpiryPace {
 }
 
 impl ExpiryPace {
-    pub(crate) fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Uptime) -> Self {
         Self {
             due: now,
             removal: None,
@@ -48,7 +50,7 @@ impl ExpiryPace {
     }
 
     /// Whether a search is due, given that the log is executed up to `applied`.
-    pub(crate) fn is_due(&self, applied: LogIndex, now: Instant) -> bool {
+    pub(crate) fn is_due(&self, applied: LogIndex, now: Uptime) -> bool {
         now >= self.due && self.removal.is_none_or(|index| applied >= index)
     }
 
@@ -56,7 +58,7 @@ impl ExpiryPace {
     pub(crate) fn lock<'a>(
         &mut self,
         dataset: &'a RwLock<Dataset>,
-        now: Instant,
+        now: Uptime,
     ) -> Option<RwLockReadGuard<'a, Dataset>> {
         let locked = if self.missed < MAX_MISSED {
             dataset.try_read()
@@ -70,14 +72,14 @@ impl ExpiryPace {
         locked
     }
 
-    fn locked_out(&mut self, now: Instant) {
+    fn locked_out(&mut self, now: Uptime) {
         self.missed += 1;
         self.is_near = true;
         self.due = now + BUSY_INTERVAL;
     }
 
     /// Notes the keys that a search found, and schedules the next search.
-    pub(crate) fn found(&mut self, keys: &[ExpiredKey], now: Instant) {
+    pub(crate) fn found(&mut self, keys: &[ExpiredKey], now: Uptime) {
         self.removal = None;
         // One entry removes only a few thousand fields of a hash, so more may be left.
         let left = keys.len() >= MAX_EXPIRED_KEYS || keys.iter().any(|key| key.fields);
@@ -103,7 +105,7 @@ mod tests {
     /// Ticks until `expired` keys are gone. An entry is executed `execution_ticks` after it is proposed, and the lock is free at only one
     /// tick in `free_one_in`.
     fn ticks_to_remove(mut expired: usize, execution_ticks: u64, free_one_in: u64) -> u64 {
-        let start = Instant::now();
+        let start = Duration::ZERO;
         let mut pace = ExpiryPace::new(start);
         let (mut applied, mut proposed) = (0, None);
         for tick in 0..1_000_000 {
@@ -149,7 +151,7 @@ mod tests {
 
     #[test]
     fn expiry_runs_rarely_when_few_keys_expire() {
-        let start = Instant::now();
+        let start = Duration::ZERO;
         let mut pace = ExpiryPace::new(start);
         assert!(pace.is_due(LogIndex(0), start));
         pace.found(&keys(3), start);
@@ -165,7 +167,7 @@ mod tests {
 
     #[test]
     fn expiry_waits_for_a_lock_that_is_always_busy() {
-        let start = Instant::now();
+        let start = Duration::ZERO;
         let mut pace = ExpiryPace::new(start);
         for missed in 1..=MAX_MISSED {
             pace.locked_out(start);

@@ -16,6 +16,7 @@ use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::{Durability, Engines};
 use storage::ids::{FIRST_REGION, LogIndex, Term};
 use storage::peer_storage::marks::Boot;
+use storage::peer_storage::read::stored_entries;
 use storage::peer_storage::{PeerStorage, PeerStorageOptions};
 use storage::proto::command::{RaftCmdRequest, Request};
 
@@ -70,7 +71,8 @@ impl Store {
     fn execute_log(&self, storage: &PeerStorage) -> anyhow::Result<()> {
         let from = storage.checkpoint_index().next();
         let to = storage.last_index().next();
-        for entry in storage.read_entries(from, to, u64::MAX)? {
+        for entry in stored_entries(&*storage.engines().raft, FIRST_REGION, from, to) {
+            let entry = entry?;
             ensure!(
                 entry.get_entry_type() == EntryType::EntryNormal,
                 "nobody has changed the members"

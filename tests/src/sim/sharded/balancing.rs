@@ -66,7 +66,7 @@ impl Store {
                 continue;
             }
             let (status, now) = (
-                self.inspect(FIRST_REGION, |it| it.peer.status())?,
+                self.inspect(FIRST_REGION, |it| it.peer().status())?,
                 self.now(),
             );
             let nodes = scene

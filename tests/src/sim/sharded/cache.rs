@@ -76,7 +76,7 @@ impl Store {
         let (cache, machine) = (self.scene.cache.as_ref()?, self.machine(region)?);
         let mut evictor = Evictor::default();
         loop {
-            let leads = self.inspect(region, |it| it.peer.is_leader_and_applied())?;
+            let leads = self.inspect(region, |it| it.peer().is_leader_and_applied())?;
             self.measure(&machine, cache.limits(self.id), leads);
             if !leads {
                 evictor.give_up(&machine);

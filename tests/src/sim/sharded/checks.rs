@@ -330,7 +330,7 @@ impl Scene {
             .filter(|it| it.id != at && it.has_lease(region))
         {
             assert!(
-                other.inspect(region, |it| it.peer.applied()) >= Some(index),
+                other.inspect(region, |it| it.peer().applied()) >= Some(index),
                 "{at} has executed entry {index} of Region {region} before {}, which holds a lease",
                 other.id
             );

@@ -71,7 +71,7 @@ impl CoordinatorNode for SimNode {
 
     fn term_as_leader(&self, region: RegionId) -> Option<Term> {
         self.0
-            .inspect(region, |it| it.peer.term())
+            .inspect(region, |it| it.peer().term())
             .filter(|_| self.0.leads(region))
     }
 

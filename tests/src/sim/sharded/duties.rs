@@ -81,7 +81,7 @@ impl Store {
         let (machine, mut last_move) = (self.machine(region)?, 0);
         loop {
             self.scene.until_next_poll().await;
-            if !self.inspect(region, |it| it.peer.is_leader())? {
+            if !self.inspect(region, |it| it.peer().is_leader())? {
                 continue;
             }
             let (own, root) = (machine.shard(), self.root());
@@ -172,7 +172,7 @@ impl Store {
             it.shard().catalog() < self.root().catalog() || it.level() < level
         };
         self.inspect(region, |it| {
-            it.peer.leader_store().filter(|_| lags(&it.machine))
+            it.peer().leader_store().filter(|_| lags(&it.machine))
         })??;
         let whole = self.machine(FIRST_REGION)?.dataset().read().whole_catalog();
         self.propose_shard_command(FIRST_REGION, Action::GetState(Empty {}), 0)
@@ -227,7 +227,7 @@ impl Store {
         let mut marks = Vec::new();
         for &region in regions {
             let ask = async {
-                let leader = self.inspect(region, |it| it.peer.leader_store())??;
+                let leader = self.inspect(region, |it| it.peer().leader_store())??;
                 let asked = self.call(leader, async move |leader| {
                     leader.propose(region, cut::question(region, stop_ms)).await
                 });

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use node::route::sender::NodeView;
-use raftstore::first_descriptor;
+use raftstore::{RaftRouter, first_descriptor};
 use storage::engine::Engine;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::peer_storage::life::{self, Life, LifeRecord};
@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use super::coordinator::SimNode;
 use super::store::Store;
 use crate::sim::Sabotage;
+use crate::sim::process::StoreProcess;
 
 /// A process's state for managing its replicas.
 #[derive(Default)]
@@ -28,7 +29,8 @@ pub(super) struct Kept {
 
 impl Store {
     pub(super) fn open_all(self: &Rc<Self>) -> storage::Result<()> {
-        self.node().bootstrap(self.scene.options.sabotage)?;
+        let (time_ns, sabotage) = (self.scene.tasks.time_ns(), self.scene.options.sabotage);
+        self.node().bootstrap(time_ns, sabotage)?;
         self.open(FIRST_REGION, 0)?;
         let raft = Arc::clone(&self.node().raft);
         for (region, record) in life::read(&*raft)? {
@@ -55,6 +57,8 @@ impl Store {
             scene.snapshots.path(),
             scene.options.sabotage,
         )?;
+        // The checkers run after each entry, so the driver must not execute any.
+        running.link.claim_entries(true);
         self.learn(running.machine.shard().owners().ranges());
         let machine = running.machine.clone();
         replicas.insert(region, running);
@@ -75,6 +79,7 @@ impl Store {
             self.spawn(|store| until_ended(alive.subscribe(), store.keep_room(region)));
         }
         self.kept.borrow_mut().alive.insert(region, alive);
+        self.wake();
         Ok(())
     }
 
@@ -123,7 +128,7 @@ impl Store {
 
     /// Deletes a replica, or the remains of one after a crash.
     fn delete(
-        &self,
+        self: &Rc<Self>,
         raft: &dyn Engine,
         map: &Map,
         region: RegionId,
@@ -134,11 +139,12 @@ impl Store {
             if map.has(region) {
                 self.scene.check_deletion(region, self.id, replica_id);
             }
-            self.with_peer(region, |peer, _| peer.stop());
-            machine.pending_requests().forget();
-            self.write_to_disk();
+            self.with_router(region, RaftRouter::stop);
             self.replicas.borrow_mut().remove(&region);
             self.kept.borrow_mut().alive.remove(&region);
+            self.with_process(StoreProcess::flush)?;
+            machine.pending_requests().forget();
+            self.handle_output();
         }
         if life != Life::Ended {
             life::end(raft, region, replica_id)?;

@@ -112,7 +112,7 @@ impl Layout {
 
     /// Writes the Root to a node's disk, and the Regions of which the node has a replica.
     fn write(&self, node: &mut Node) -> storage::Result<()> {
-        node.bootstrap(Sabotage::None)?;
+        node.bootstrap(0, Sabotage::None)?;
         let root = node.engines(FIRST_REGION, Sabotage::None);
         let admitted = BootstrapState {
             admitted: true,

@@ -26,7 +26,7 @@ impl Store {
             if !self.leads(region) {
                 continue;
             }
-            let (status, root) = (self.inspect(region, |it| it.peer.status())?, self.root());
+            let (status, root) = (self.inspect(region, |it| it.peer().status())?, self.root());
             let (map, now_ns) = (root.map(), self.now().monotonic_ns);
             let may_hand_over = || map.is_wanted && !map.is_paused && map.is_free(region);
             if let Some(step) = self.next_for_members(&status) {
@@ -35,7 +35,7 @@ impl Store {
                 && may_hand_over()
                 && now_ns >= next_transfer_ns
             {
-                self.with_peer(region, |peer, now| peer.transfer_leader_to(to, now));
+                self.with_router(region, |router| router.transfer_leader(to));
                 next_transfer_ns = now_ns + TRANSFER_PAUSE_NS;
             }
             if map.placement(region).is_some() {
@@ -78,7 +78,7 @@ impl Store {
                     .await;
             }
             MembershipAction::HandOver(to) => {
-                return self.with_peer(region, |peer, now| peer.transfer_leader_to(to, now));
+                return self.with_router(region, |router| router.transfer_leader(to));
             }
             MembershipAction::Finish(store) | MembershipAction::GiveUp(store) => {
                 let over = Leaving {

@@ -1,7 +1,7 @@
 //! The simulated world of a sharded cluster: a node has Peers of several Regions, and they share its raft engine. It has every Region,
 //! unless the world is [placed](ShardedWorld::placed).
 //!
-//! The server's own code makes every decision: Peers and their shared Ready, machines, `Mover`, the balancer, placement, `follow_root`,
+//! The server's own code makes every decision: the event loop and its Peers, machines, `Mover`, the balancer, placement, `follow_root`,
 //! the life cycle of a replica, `Cutting`, and routing (`BatchSplit`, `Flush`, `RequestSender`). The world only carries the decisions out,
 //! with its own network and time. It shares its nodes, disks, network and history checkers with the
 //! [world of one Region](super::World).
@@ -9,7 +9,7 @@
 //! | file | what it holds |
 //! |---|---|
 //! | `tasks`, `scene` | futures that run in simulated time; the state that all nodes share |
-//! | `store`, `keeper` | a node's process: its Peers, their Readies, entries and checkpoints; creating and deleting replicas |
+//! | `store`, `keeper` | a node's process: its event loop, entries and checkpoints; creating and deleting replicas |
 //! | `routing`, `remote`, `serve`, `replica` | the driver of routing; questions to a Region's replicas; the leader's end of a request; its slow path |
 //! | `clients`, `jobs`, `sets` | pipelines and transactions; blocked clients, keys that expire, and flushes; large sets |
 //! | `transactions`, `coordinator` | clients whose transactions cross Regions; the node's side of their coordinator |

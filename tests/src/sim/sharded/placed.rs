@@ -59,7 +59,7 @@ impl ShardedWorld {
         };
         // Otherwise the members may be newer than the map.
         let has_executed_all = leader.inspect(FIRST_REGION, |it| {
-            it.peer.applied() == it.peer.storage().last_index()
+            it.peer().applied() == it.peer().storage().last_index()
         });
         let (members, root) = (leader.root_members(), leader.root());
         for id in self.scene.ids() {
@@ -79,8 +79,8 @@ impl ShardedWorld {
         self.crash(store);
         // Report the node as unreachable, as its broken links would. Otherwise an observer is missed only at its turn.
         for other in self.scene.running() {
-            other.with_peer(FIRST_REGION, |peer, _| {
-                peer.report_unreachable(StoreId(store))
+            other.with_router(FIRST_REGION, |router| {
+                router.report_unreachable(StoreId(store))
             });
         }
         let has_replica = |it: &Placement| it.replica_of(StoreId(store)).is_some();
@@ -112,7 +112,7 @@ impl ShardedWorld {
     pub fn until_all_have_executed_the_root(&self) {
         let applied = || {
             let stores = self.scene.running().into_iter();
-            stores.filter_map(|store| store.inspect(FIRST_REGION, |it| it.peer.applied()))
+            stores.filter_map(|store| store.inspect(FIRST_REGION, |it| it.peer().applied()))
         };
         let (newest, begun) = (applied().max(), self.age());
         self.run_until("all have executed the Root", || applied().min() >= newest);
@@ -158,8 +158,8 @@ impl ShardedWorld {
     /// Makes the node `to` the leader of a Region.
     pub fn hand_over(&self, region: u64, to: u64) {
         self.store(self.leader(region).expect("a leader"))
-            .with_peer(RegionId(region), |peer, now| {
-                peer.transfer_leader_to(StoreId(to), now)
+            .with_router(RegionId(region), |router| {
+                router.transfer_leader(StoreId(to))
             });
         self.run_until("a transfer", || self.leader(region) == Some(to));
     }
@@ -193,14 +193,14 @@ impl ShardedWorld {
     /// The term of a Region's leader.
     pub fn term(&self, region: u64) -> Option<Term> {
         self.store(self.leader(region)?)
-            .inspect(RegionId(region), |it| it.peer.term())
+            .inspect(RegionId(region), |it| it.peer().term())
     }
 
     /// The Root's leader, as this node knows it.
     pub fn leader_at(&self, store: u64) -> Option<u64> {
         let known = self
             .store(store)
-            .inspect(FIRST_REGION, |it| it.peer.leader_store());
+            .inspect(FIRST_REGION, |it| it.peer().leader_store());
         known.flatten().map(StoreId::get)
     }
 

@@ -38,12 +38,12 @@ impl Store {
 
     fn leader_info(&self, region: RegionId) -> Option<LeaderInfo> {
         self.inspect(region, |it| {
-            let known = it.peer.status().leadership();
+            let known = it.peer().status().leadership();
             LeaderInfo {
                 leader: known.leader.map_or(0, StoreId::get),
                 term: known.term.get(),
                 epoch: Some(known.epoch),
-                executed: it.peer.applied().get(),
+                executed: it.peer().applied().get(),
                 is_low_on_disk: false,
             }
         })

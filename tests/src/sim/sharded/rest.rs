@@ -158,7 +158,7 @@ fn pending_work_of(
     all: &[StoreId],
 ) -> Option<&'static str> {
     let leads = |store: &&Rc<Store>| {
-        store.inspect(region, |it| it.peer.is_leader_and_applied()) == Some(true)
+        store.inspect(region, |it| it.peer().is_leader_and_applied()) == Some(true)
     };
     let Some(leader) = stores.iter().find(leads) else {
         return Some("a Region has no leader");
@@ -176,7 +176,7 @@ fn pending_work_of(
         .iter()
         .filter_map(|store| store.inspect(region, |it| (store.id, it.replica_id)));
     let (members, machine) = (leader.members(region)?, leader.machine(region)?);
-    let end = leader.inspect(region, |it| it.peer.storage().last_index());
+    let end = leader.inspect(region, |it| it.peer().storage().last_index());
     let reasons = [
         (
             !there.eq(listed.iter().copied()),
@@ -198,7 +198,7 @@ fn pending_work_of(
         (
             stores
                 .iter()
-                .any(|store| store.inspect(region, |it| it.peer.applied()) != end),
+                .any(|store| store.inspect(region, |it| it.peer().applied()) != end),
             "a replica is behind",
         ),
         (machine.shard().open().is_some(), "a move is open"),

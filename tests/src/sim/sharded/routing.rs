@@ -89,7 +89,7 @@ impl NodeView for Store {
     }
 
     fn status(&self, route: &SimRoute) -> Option<Status> {
-        let own = self.inspect(route.region(), |it| it.peer.status());
+        let own = self.inspect(route.region(), |it| it.peer().status());
         own.filter(|_| route.remote().is_none())
     }
 
@@ -267,7 +267,7 @@ impl Store {
         };
         let (done, executed) = oneshot::channel();
         let done = Box::new(|result| drop(done.send(result)));
-        self.with_peer(region, |peer, _| await_entry(peer, at, sabotage, done));
+        self.with_replica(region, |it| await_entry(it, at, sabotage, done));
         let executed = self.scene.tasks.timeout(LONGEST_WAIT, executed).await;
         executed?.ok()?.ok()?;
         let machine = self.machine(region)?;
@@ -398,7 +398,7 @@ impl Store {
     fn leader_on(&self, route: &SimRoute) -> Option<StoreId> {
         match route.remote() {
             Some(remote) => remote.leadership().leader,
-            None => self.inspect(route.region(), |it| it.peer.leader_store())?,
+            None => self.inspect(route.region(), |it| it.peer().leader_store())?,
         }
     }
 

@@ -151,9 +151,7 @@ impl Store {
     fn propose_pops(&self, machine: &Machine, pops: Vec<Pop>) {
         for pop in pops {
             let proposal = Proposal::of_pop(pop, machine.waits());
-            self.with_peer(machine.shard().region(), |peer, now| {
-                peer.propose_raft_command(vec![proposal], now)
-            });
+            self.with_router(machine.shard().region(), |router| router.propose(proposal));
         }
     }
 
@@ -168,18 +166,16 @@ impl Store {
             request,
             Box::new(|result| drop(sender.send(result))),
         );
-        self.with_peer(region, |peer, now| {
-            peer.propose_raft_command(vec![proposal], now)
-        })
-        .ok_or(Error::RegionNotFound)?;
+        self.with_router(region, |router| router.propose(proposal))
+            .ok_or(Error::RegionNotFound)?;
         receiver.await.unwrap_or(Err(Error::StaleCommand))
     }
 
     /// Waits until this node's replica has every write that was acknowledged before the call.
     pub(super) async fn barrier(&self, region: RegionId) -> raftstore::Result<()> {
         let (sender, receiver) = oneshot::channel();
-        self.with_peer(region, |peer, _| {
-            peer.read_index(Box::new(|result| drop(sender.send(result))))
+        self.with_router(region, |router| {
+            router.read_index(Box::new(|result| drop(sender.send(result))))
         });
         receiver.await.unwrap_or(Err(Error::RegionNotFound))
     }

@@ -1,4 +1,4 @@
-//! A node's process, from its start to its crash: its Peers, their Readies, entries and checkpoints.
+//! A node's process, from its start to its crash: its event loop, and the entries and checkpoints of its replicas.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,11 +10,10 @@ use node::route::RemoteRegion;
 use node::route::coordinator::Coordinator;
 use node::route::sender::NodeView;
 use raftstore::clock::Now;
-use raftstore::{ApplyTask, Members, Peer, Upkeep};
+use raftstore::{ApplyReport, ApplyTask, Members, Proposal, RaftRouter};
 use state_machine::Machine;
-use storage::engine::Durability;
 use storage::ids::{FIRST_REGION, RegionId, StoreId, Term};
-use storage::proto::command::RaftMessage;
+use storage::proto::command::{RaftMessage, Request};
 use storage::shard::{Owners, Shard};
 use storage::snapshot::SnapshotSource;
 use tokio::sync::{Notify, oneshot};
@@ -23,15 +22,14 @@ use super::coordinator::SimNode;
 use super::keeper::Kept;
 use super::scene::Scene;
 use super::tasks::Process;
-use crate::sim::node::{Clock, Node, Running, entries_of};
+use crate::sim::node::{Clock, Node, entries_of};
 use crate::sim::power::End;
+use crate::sim::process::StoreProcess;
+use crate::sim::replica::{Running, Work};
 use crate::sim::{Sabotage, snapshots};
 
-/// The maximum delay of a tick, in percent.
+/// How much later than planned the store thread may wake, in percent of a tick.
 const LATE_TICK_PERCENT: u64 = 8;
-
-/// The most keys that one entry removes.
-const EXPIRED_KEYS: usize = 2;
 
 pub(super) struct Store {
     pub(super) scene: Rc<Scene>,
@@ -52,8 +50,6 @@ pub(super) struct Store {
     pub(super) coordinator: Coordinator,
     /// The revision of the Root's map from which this node last learnt the owners.
     learnt: Cell<u64>,
-    /// The Peers that have had an input since their last Ready.
-    with_input: RefCell<BTreeSet<RegionId>>,
     notifier: Notify,
     clock: Clock,
     node: Rc<RefCell<Node>>,
@@ -77,17 +73,13 @@ impl Store {
             kept: RefCell::default(),
             coordinator: Coordinator::default(),
             learnt: Cell::default(),
-            with_input: RefCell::default(),
             notifier: Notify::new(),
             clock,
             node,
         });
         store.open_all().expect("the disks hold a consistent state");
-        store.spawn_on_disk(Self::tick);
-        store.spawn_on_disk(Self::drive);
-        if scene.options.durability == Durability::Buffered {
-            store.spawn_on_disk(Self::sync);
-        }
+        store.spawn_on_disk(Self::upkeep);
+        store.spawn(Self::drive);
         store.spawn(Self::balance);
         store.spawn(async |store| store.coordinator.run(&SimNode(Rc::clone(&store))).await);
         if scene.placing.is_some() {
@@ -113,14 +105,15 @@ impl Store {
     ) {
         self.spawn(async |store| {
             if let Err(error) = work(Rc::clone(&store)).await {
-                assert!(
-                    store.node().fuse.has_burnt(),
-                    "the disk of {} works: {error}",
-                    store.id
-                );
-                store.scene.end(store.id, &End::PowerFailed);
+                store.power_fails(&error);
             }
         });
+    }
+
+    fn power_fails(&self, error: &storage::Error) {
+        let has_burnt = self.node().fuse.has_burnt();
+        assert!(has_burnt, "the disk of {} works: {error}", self.id);
+        self.scene.end(self.id, &End::PowerFailed);
     }
 
     pub(super) fn breaks(&self, rule: Sabotage) -> bool {
@@ -140,16 +133,34 @@ impl Store {
         self.replicas.borrow().get(&region).map(inspect)
     }
 
-    /// Gives a Peer an input. Its Ready is handled soon.
-    pub(super) fn with_peer<T>(
+    /// Gives a replica's Peer an input, and wakes the store thread.
+    pub(super) fn with_replica<T>(
         &self,
         region: RegionId,
-        input: impl FnOnce(&mut Peer, Now) -> T,
+        input: impl FnOnce(&Running) -> T,
     ) -> Option<T> {
-        self.with_input.borrow_mut().insert(region);
+        self.wake();
+        self.inspect(region, input)
+    }
+
+    /// Wakes the store thread.
+    pub(super) fn wake(&self) {
         self.notifier.notify_one();
-        let (peer, now) = (&mut self.replica(region)?.peer, self.now());
-        Some(self.scene.meter.charge(self.id, || input(peer, now)))
+    }
+
+    /// Like [`Self::with_replica`].
+    pub(super) fn with_router(
+        &self,
+        region: RegionId,
+        input: impl FnOnce(&RaftRouter),
+    ) -> Option<()> {
+        self.with_replica(region, |it| input(&it.router))
+    }
+
+    /// Calls the event loop at the present time.
+    pub(super) fn with_process<T>(&self, call: impl FnOnce(&mut StoreProcess) -> T) -> T {
+        let (mut node, now) = (self.node(), self.now());
+        (self.scene.meter).charge(self.id, || call(node.process().at(now)))
     }
 
     /// Waits until `condition` holds. The condition may depend on the leaders and slots that this node knows.
@@ -173,7 +184,7 @@ impl Store {
 
     /// The members of a Region, if this node has it.
     pub(super) fn members(&self, region: RegionId) -> Option<Arc<Members>> {
-        self.inspect(region, |it| Arc::clone(it.peer.members()))
+        self.inspect(region, |it| Arc::clone(it.peer().members()))
     }
 
     /// The Root's members. Empty until a joining node has its first snapshot.
@@ -182,11 +193,13 @@ impl Store {
     }
 
     pub(super) fn leads(&self, region: RegionId) -> bool {
-        self.inspect(region, |it| it.peer.is_leader()) == Some(true)
+        self.inspect(region, |it| it.peer().is_leader()) == Some(true)
     }
 
     pub(super) fn has_lease(&self, region: RegionId) -> bool {
-        self.inspect(region, |it| it.lease.is_valid_at(self.now().monotonic_ns)) == Some(true)
+        self.inspect(region, |it| {
+            it.router.lease().is_valid_at(self.now().monotonic_ns)
+        }) == Some(true)
     }
 
     pub(super) fn node(&self) -> RefMut<'_, Node> {
@@ -197,55 +210,50 @@ impl Store {
         RefMut::filter_map(self.replicas.borrow_mut(), |all| all.get_mut(&region)).ok()
     }
 
-    async fn tick(self: Rc<Self>) -> storage::Result<()> {
-        let tick_ns = self.node().timing.tick_ms * 1_000_000;
+    /// Does the periodic work of the threads other than the store thread.
+    async fn upkeep(self: Rc<Self>) -> storage::Result<()> {
+        let interval = Duration::from_millis(self.node().timing.tick_ms);
         loop {
-            let late_ns = self.scene.any(0..tick_ns * LATE_TICK_PERCENT / 100);
-            self.scene
-                .tasks
-                .sleep(Duration::from_nanos(tick_ns + late_ns))
-                .await;
+            self.scene.tasks.sleep(interval).await;
             self.follow_map()?;
             // Learn the owners later than the server does, so that many requests go to the wrong Region.
             if self.scene.any(0..6) == 0 {
                 self.learn_owners();
             }
-            let wait_ms = self.node().log.writer.tick(tick_ns / 1_000_000);
             for region in self.regions() {
-                self.with_peer(region, |peer, _| peer.note_disk_wait(wait_ms));
-                self.with_peer(region, Peer::tick);
-                self.propose_expired(region);
+                self.sweep_expired(region);
                 // A new member waits for a snapshot that lists it.
                 let is_new = |it: &Running| it.machine.dataset().read().has_new_configuration();
                 if self.inspect(region, is_new) == Some(true) {
                     self.checkpoint(region);
                 }
             }
+            self.changed.notify_waiters();
         }
     }
 
-    fn propose_expired(&self, region: RegionId) {
-        if let Some(machine) = self.machine(region).filter(|_| self.leads(region)) {
-            self.with_peer(region, |peer, now| {
-                let dataset = machine.dataset().read();
-                let now_ms = peer.logical_time().at(now).max(dataset.now_ms());
-                let mut keys = dataset.expired(now_ms, EXPIRED_KEYS);
-                // Nothing loads the keys of this world after a start. The sweep reads all of them, so it is rare.
-                if dataset.has_cold_keys() && self.scene.any(0..10) == 0 {
-                    let swept = dataset.expired_on_disk(Default::default(), now_ms, usize::MAX);
-                    keys.extend(swept.expect("the engine works").expired);
-                    let due = || {
-                        dataset
-                            .expired_on_schedule(now_ms)
-                            .expect("the engine works")
-                    };
-                    keys.extend(std::iter::from_fn(due).flatten());
-                }
-                if !keys.is_empty() && !self.breaks(Sabotage::KeepExpiredKeys) {
-                    peer.propose_work(Upkeep::DeleteExpired(keys), now);
-                }
-            });
+    /// Proposes the removal of cold keys that have expired. The event loop finds only those in memory.
+    fn sweep_expired(&self, region: RegionId) -> Option<()> {
+        let is_due = self.leads(region) && !self.breaks(Sabotage::KeepExpiredKeys);
+        let machine = self.machine(region).filter(|_| is_due)?;
+        let dataset = machine.dataset().read();
+        // Nothing loads the keys of this world after a start. The sweep reads all of them, so it is rare.
+        if !dataset.has_cold_keys() || self.scene.any(0..10) > 0 {
+            return None;
         }
+        let now_ms = self.inspect(region, |it| it.router.time().at(self.now()))?;
+        let now_ms = now_ms.max(dataset.now_ms());
+        let swept = dataset.expired_on_disk(Default::default(), now_ms, usize::MAX);
+        let mut expired = swept.expect("the engine works").expired;
+        let due = || (dataset.expired_on_schedule(now_ms)).expect("the engine works");
+        expired.extend(std::iter::from_fn(due).flatten());
+        let request = (!expired.is_empty()).then(|| Request {
+            expired,
+            ..Request::default()
+        })?;
+        self.with_router(region, |it| {
+            it.propose(Proposal::new(None, request, Box::new(drop)))
+        })
     }
 
     fn learn_owners(&self) {
@@ -255,107 +263,65 @@ impl Store {
         }
     }
 
-    async fn sync(self: Rc<Self>) -> storage::Result<()> {
+    /// The store thread.
+    async fn drive(self: Rc<Self>) {
+        let tick_ns = self.node().timing.tick_ms * 1_000_000;
         loop {
-            self.scene.rest_ms(500..1_000).await;
-            let mut replicas = self.replicas.borrow_mut();
-            replicas.values_mut().for_each(|it| it.peer.sync_begins());
-            replicas[&FIRST_REGION]
-                .peer
-                .storage()
-                .engines()
-                .raft
-                .sync()?;
-            replicas.values_mut().for_each(|it| it.peer.sync_ended());
-        }
-    }
-
-    async fn drive(self: Rc<Self>) -> storage::Result<()> {
-        loop {
-            self.notifier.notified().await;
+            self.with_process(|process| process.round());
+            self.handle_output();
+            self.begin_write();
+            let late = Duration::from_nanos(self.scene.any(0..tick_ns * LATE_TICK_PERCENT / 100));
+            let sleep = self.with_process(|process| process.time_to_sleep()) + late;
+            (self.scene.tasks.timeout(sleep, self.notifier.notified())).await;
             // Inputs for other Regions arrive meanwhile, and share the disk write.
             self.scene.rest_ms(0..1).await;
-            let with_input = self.with_input.borrow().clone();
-            self.handle_readies()?;
-            self.begin_write();
-            for region in with_input.into_iter().filter(|region| self.leads(*region)) {
-                let term = self.inspect(region, |it| it.peer.term()).expect("it leads");
-                if self.announced.borrow_mut().insert(region, term) != Some(term) {
-                    self.announce(region);
-                }
-            }
-            self.changed.notify_waiters();
         }
     }
 
-    fn handle_readies(self: &Rc<Self>) -> storage::Result<()> {
-        let (with_input, mut replicas) = (self.with_input.take(), self.replicas.borrow_mut());
-        let each = replicas
-            .iter_mut()
-            .filter(|(region, _)| with_input.contains(region));
-        let mut each: Vec<_> = each
-            .map(|(region, it)| (*region, it.tasks.is_empty(), it.collect(Sabotage::None)))
-            .collect();
-        let (outcome, now) = (self.node().log.outcome.take(), self.now());
-        let handled = self.scene.meter.charge(self.id, || {
-            each.iter_mut().try_for_each(|(_, _, (peer, out))| {
-                if let Some(outcome) = outcome {
-                    peer.on_persisted(outcome, now, out);
-                }
-                peer.flush_reads();
-                while peer.handle_raft_ready(now, out)? {}
-                Ok(())
-            })
-        });
-        // Messages that were sent before the power failed still travel.
-        for (region, was_idle, (peer, out)) in each {
-            assert_eq!(peer.refusal(), None, "Region {region} of {} stops", self.id);
-            out.applied
-                .into_iter()
-                .for_each(|entry| self.scene.check_entry(region, entry));
-            out.messages
-                .into_iter()
-                .for_each(|message| self.post(region, message));
-            for (message, source) in out.snapshots {
-                self.spawn(|store| store.send_snapshot(region, message, source));
-            }
-            if was_idle && !out.tasks.is_empty() {
+    /// Carries out what the event loop has asked for.
+    pub(super) fn handle_output(self: &Rc<Self>) {
+        let output = self.node().process().take_output();
+        assert_eq!(output.refusal, None, "{} stops", self.id);
+        for message in output.messages {
+            self.post(RegionId(message.region_id), message);
+        }
+        for (message, source) in output.snapshots {
+            self.spawn(|store| store.send_snapshot(RegionId(message.region_id), message, source));
+        }
+        for job in output.jobs {
+            self.spawn_on_disk(async |store| {
+                store.scene.rest_ms(0..3).await;
+                store.wake();
+                job.run(|| store.now().monotonic_ns)
+            });
+        }
+        for region in self.regions() {
+            if self.replica(region).is_some_and(|mut it| it.receive_work()) {
                 self.spawn(|store| store.apply(region));
             }
+            let led = self.inspect(region, |it| it.peer().is_leader().then(|| it.peer().term()));
+            if let Some(term) = led.flatten()
+                && self.announced.borrow_mut().insert(region, term) != Some(term)
+            {
+                self.announce(region);
+            }
         }
-        handled
+        self.changed.notify_waiters();
     }
 
     /// Begins the next commit of the log, which all Regions share. It reaches the disk later, and is reported later still.
     fn begin_write(self: &Rc<Self>) {
-        let (mut replicas, now_ns) = (self.replicas.borrow_mut(), self.now().monotonic_ns);
-        let peers = replicas.values_mut().map(|replica| &mut replica.peer);
-        let log = &mut self.node().log;
-        let Some(commit) = log.writer.begin(peers, now_ns) else {
-            return;
-        };
-        log.in_flight = Some((commit, None));
-        self.spawn_on_disk(async |store| {
-            store.scene.rest_ms(0..1).await;
-            store.write_to_disk();
-            store.scene.rest_ms(0..1).await;
-            let now_ns = store.now().monotonic_ns;
-            store.node().log.finish(now_ns)?;
-            let replicas = store.replicas.borrow();
-            let waiting =
-                (replicas.iter()).filter(|(_, it)| it.peer.storage().has_write_in_flight());
-            (store.with_input.borrow_mut()).extend(waiting.map(|(region, _)| *region));
-            store.notifier.notify_one();
-            Ok(())
-        });
-    }
-
-    /// Lets the commit in flight reach the disk. That must happen before the log of one of its Regions is deleted.
-    pub(super) fn write_to_disk(&self) {
-        let raft = self.inspect(FIRST_REGION, |it| it.peer.storage().engines().raft.clone());
-        self.node()
-            .log
-            .write(&*raft.expect("every node has the Root"));
+        if self.with_process(StoreProcess::begin_write) {
+            self.spawn_on_disk(async |store| {
+                store.scene.rest_ms(0..1).await;
+                store.node().process().write();
+                store.scene.rest_ms(0..1).await;
+                store.with_process(StoreProcess::finish_write)?;
+                store.handle_output();
+                store.wake();
+                Ok(())
+            });
+        }
     }
 
     fn post(&self, region: RegionId, mut message: RaftMessage) {
@@ -374,7 +340,7 @@ impl Store {
             let message = Box::new(message.clone());
             to.spawn(async move |to| {
                 to.scene.tasks.sleep(delay).await;
-                to.with_peer(region, |peer, now| peer.step(*message, None, now));
+                to.with_router(region, |it| it.step(*message));
             });
         }
     }
@@ -390,19 +356,15 @@ impl Store {
         let sent = self.call(to, async move |to| {
             to.scene.summary.borrow_mut().snapshots += 1;
             let path = to.scene.snapshots.path().join(to.id.to_string());
-            to.with_peer(region, |peer, now| {
-                peer.step(
-                    message,
-                    Some(snapshots::receive(&path, region, source)),
-                    now,
-                )
+            to.with_router(region, |it| {
+                it.step_snapshot(message, snapshots::receive(&path, region, source));
             })
         });
         let ok = matches!(sent.await, Ok(Some(_)));
-        self.with_peer(region, |peer, _| peer.report_snapshot(to, ok));
+        self.with_router(region, |it| it.report_snapshot(to, ok));
     }
 
-    /// Applies a Region's tasks until none is left.
+    /// Does the work of a Region's apply worker until none is left.
     async fn apply(self: Rc<Self>, region: RegionId) -> Option<()> {
         loop {
             // Now and then followers are far ahead of their leader.
@@ -414,33 +376,49 @@ impl Store {
                     self.scene.any(0..if is_late { 40_000 } else { 500 }),
                 ))
                 .await;
-            let machine = self.machine(region)?;
-            let task = self.replica(region)?.tasks.pop_front()?;
-            self.scene.note_members(region, self.members(region)?);
-            for (entry, committed) in entries_of(&task).into_iter().zip(task.entries) {
-                self.scene.check_entry(region, entry);
-                let task = ApplyTask {
-                    entries: vec![committed],
-                };
-                let applied = self.scene.meter.charge(self.id, || task.execute(&machine));
-                let applied = applied.expect("apply")?;
-                self.scene.check_slots(&machine, applied.index);
-                self.scene.check_leases(region, self.id, applied.index);
-                self.with_peer(region, |peer, now| peer.on_applied(applied, now));
-            }
-            if self.scene.any(0..15) == 0 {
-                self.checkpoint(region);
+            let work = self.replica(region)?.worker.queue.pop_front()?;
+            self.wake();
+            match work {
+                Work::Task(task) => self.execute(region, task)?,
+                Work::Install(step) => {
+                    let installed = self.replica(region)?.install(&step, Sabotage::None);
+                    if let Err(error) = installed {
+                        self.power_fails(&error);
+                        return None;
+                    }
+                }
             }
         }
+    }
+
+    /// Executes a task, and runs the checkers after each of its entries.
+    fn execute(self: &Rc<Self>, region: RegionId, task: ApplyTask) -> Option<()> {
+        let (machine, mut applied) = (self.machine(region)?, None);
+        self.scene.note_members(region, self.members(region)?);
+        for (entry, committed) in entries_of(&task).into_iter().zip(task.entries) {
+            self.scene.check_entry(region, entry);
+            let task = ApplyTask {
+                entries: vec![committed],
+            };
+            let result = self.scene.meter.charge(self.id, || task.execute(&machine));
+            applied = result.expect("apply");
+            self.scene.check_slots(&machine, applied?.index);
+            self.scene.check_leases(region, self.id, applied?.index);
+        }
+        self.inspect(region, |it| it.link.report(ApplyReport::Applied(applied)));
+        if self.scene.any(0..15) == 0 {
+            self.checkpoint(region);
+        }
+        Some(())
     }
 
     /// Writes the checkpoints that are under way, without syncing any log afterwards. The caller must cut the power next.
     pub(super) fn write_checkpoints(&self) {
         self.node().fuse.clear();
         for replica in self.replicas.borrow_mut().values_mut() {
-            if let Some(checkpoint) = replica.checkpoint.take() {
+            if let Some(checkpoint) = replica.worker.checkpoint.take() {
                 checkpoint
-                    .run(&*replica.peer.storage().engines().kv)
+                    .run(&*replica.peer().storage().engines().kv)
                     .expect("the disk works");
             }
         }
@@ -448,8 +426,8 @@ impl Store {
 
     /// Waits until a checkpoint holds everything that the replica has applied by now.
     pub(super) async fn save(self: &Rc<Self>, region: RegionId) -> Option<()> {
-        let applied = self.inspect(region, |it| it.peer.applied())?;
-        while self.inspect(region, |it| it.peer.storage().checkpoint_index())? < applied {
+        let applied = self.inspect(region, |it| it.peer().applied())?;
+        while self.inspect(region, |it| it.peer().storage().checkpoint_index())? < applied {
             self.checkpoint(region);
             self.scene.rest_ms(5..20).await;
         }
@@ -463,10 +441,8 @@ impl Store {
         }
         self.spawn_on_disk(async move |store| {
             store.scene.rest_ms(0..20).await;
-            store
-                .replica(region)
-                .and_then(|mut it| it.finish_checkpoint())
-                .unwrap_or(Ok(()))
+            store.wake();
+            (store.replica(region)).map_or(Ok(()), |mut it| it.finish_checkpoint())
         });
     }
 }

@@ -312,7 +312,7 @@ impl Swarm {
             (13..25, Some(store)) => {
                 let regions = store.regions();
                 let region = regions[scene.any(0..regions.len() as u64) as usize];
-                store.with_peer(region, |peer, now| peer.transfer_leader_to(other, now));
+                store.with_router(region, |router| router.transfer_leader(other));
             }
             (25..40, _) => {
                 tracing::info!(target: "sim", "the network is whole");
@@ -334,7 +334,7 @@ impl Swarm {
                     .replicas
                     .borrow()
                     .values()
-                    .any(|it| it.peer.may_lack_tail())
+                    .any(|it| it.peer().may_lack_tail())
             })
         });
         let copies = if scene.placing.is_some() {

@@ -101,7 +101,7 @@ impl ShardedWorld {
         let mut lines = Vec::new();
         for store in self.scene.running() {
             for (region, it) in store.replicas.borrow().iter() {
-                let (peer, shard) = (&it.peer, it.machine.shard());
+                let (peer, shard) = (it.peer(), it.machine.shard());
                 let (leader, applied, last) = (
                     peer.leader_store(),
                     peer.applied(),
@@ -181,7 +181,7 @@ impl ShardedWorld {
             .into_iter()
             .filter(|store| store.leads(RegionId(region)));
         leaders
-            .max_by_key(|store| store.inspect(RegionId(region), |it| it.peer.term()))
+            .max_by_key(|store| store.inspect(RegionId(region), |it| it.peer().term()))
             .map(|store| store.id.get())
     }
 

@@ -35,9 +35,12 @@ impl Outbox for Committed {
     fn apply(&mut self, task: ApplyTask) {
         self.0 += task.entries.len();
     }
-    fn quiesce(&mut self) {}
-    fn reopen(&mut self) -> storage::Result<()> {
-        Ok(())
+    fn install(&mut self, _: InstallStep) {
+        panic!("a single voter gets no snapshot");
+    }
+
+    fn start(&mut self, _: DiskTask) {
+        panic!("a single voter reads nothing for others");
     }
 }
 
