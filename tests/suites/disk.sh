@@ -64,6 +64,15 @@ serves_its_clients() {
     "${ask[@]}" info everything | holds '^raft_disk_hang_ms:[1-9]' || fail "INFO does not show that the disk hangs"
 }
 
+# shows ID PATTERN: waits until a line of the node's INFO matches.
+shows() {
+    for _ in $(seq 100); do
+        timeout 1 redis-cli -p "${PORT_OF[$1]}" info everything | holds "$2" && return
+        sleep 0.1
+    done
+    return 1
+}
+
 stop_nodes() {
     local id
     for id in 1 2 3; do
@@ -85,26 +94,63 @@ start_cluster() {
     done
 }
 
-# The leader's disk hangs while clients only read.
+# The leader's disk hangs while clients only read. It was fast until then, so the read blocks an I/O thread.
 hang_in_read() {
-    local old new reader
+    local old new reader status=0
     start_cluster --maxmemory 32mb --block-cache-size 1mb
     old=$(leader)
     redis-cli -p "${PORT_OF[old]}" eval "for n = 1, 500 do redis.call('SETRANGE', n, 99999, n) end" 0 >/dev/null
     redis-cli -p "${PORT_OF[old]}" raft.snapshot >/dev/null
-    for _ in $(seq 300); do
-        redis-cli -p "${PORT_OF[old]}" info everything | holds '^objects_dropped:[1-9]' && break
-        sleep 0.1
-    done
+    shows "$old" '^objects_dropped:[1-9]' || fail "no key leaves the memory"
     touch "$WORK/faults-$old/stall-reads"
-    seq 500 | sed 's/.*/getrange & -1 -1/' | redis-cli -p "${PORT_OF[old]}" >/dev/null &
+    timeout 20 redis-cli -p "${PORT_OF[old]}" eval_ro "for n = 1, 500 do redis.call('GETRANGE', n, -1, -1) end" 0 &>/dev/null &
     reader=$!
     new=$(leader "$old")
     [ "$(timeout 20 redis-cli -p "${PORT_OF[new]}" set hung yes)" = OK ] || fail "writes do not go on while a read hangs"
+    wait "$reader" || status=$?
+    timeout 20 redis-cli -p "${PORT_OF[old]}" get hung &>/dev/null || status=$((status | $?))
+    [ "$status" -lt 124 ] || fail "a client waits as long as the disk hangs"
     rm "$WORK/faults-$old/stall-reads"
-    wait "$reader"
-    echo "a leader whose disk hangs in a read is replaced"
+    value "$old" >/dev/null
+    echo "a leader whose disk hangs in a read is replaced, keeps no client waiting, and comes back"
     stop_nodes
+}
+
+# The leader's disk hangs after it has sent the entry that pops a job for its own worker. The other nodes commit that entry.
+hang_with_pop() {
+    local old worker
+    start_cluster
+    old=$(leader)
+    timeout 60 redis-cli -p "${PORT_OF[old]}" blpop jobs 0 >"$WORK/popped" &
+    worker=$!
+    shows "$old" '^blocked_clients:1' || fail "the worker does not block"
+    touch "$WORK/faults-$old/stall"
+    timeout 20 redis-cli -p "${PORT_OF[old]}" rpush jobs job | holds '^UNCERTAIN' || fail "a writer waits as long as the disk hangs"
+    rm "$WORK/faults-$old/stall"
+    wait "$worker"
+    holds '^job$' <"$WORK/popped" || fail "a job is lost while the disk hangs"
+    echo "a worker gets the job that was popped for it before the disk hung"
+    stop_nodes
+}
+
+# A single node waits for its disk, but reports the hang. The I/O thread that writes the log itself is not the only one.
+hang_alone() {
+    local writer
+    rm -rf "$WORK"/node-* "$WORK"/faults-*
+    choose_cluster_ports
+    mkdir "$WORK/faults-1"
+    LD_PRELOAD=$WORK/disk.so DISK_FAULTS=$WORK/faults-1 launch "${PORT_OF[1]}" node-1 --io-threads 2
+    await "${PORT_OF[1]}" node-1
+    touch "$WORK/faults-1/stall"
+    timeout 60 redis-cli -p "${PORT_OF[1]}" set key value >"$WORK/written" &
+    writer=$!
+    shows 1 '^raft_disk_hang_ms:[1-9]' || fail "a single node does not show that its disk hangs"
+    rm "$WORK/faults-1/stall"
+    wait "$writer"
+    holds '^OK$' <"$WORK/written" || fail "a single node does not finish the write"
+    echo "a single node whose disk hangs reports that, and waits"
+    kill -9 "$PID"
+    wait "$PID" 2>/dev/null || true
 }
 
 # run APPENDFSYNC
@@ -162,5 +208,7 @@ run() {
 }
 
 hang_in_read
+hang_with_pop
+hang_alone
 run always
 short_form "appendfsync everysec" || run everysec

@@ -25,11 +25,13 @@ use os::{allocator, beat, tls};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 
+use super::hang_guard::HangGuard;
 use super::http::{HttpContext, HttpServer};
 use super::replica;
 use super::sentinel::Sentinel;
@@ -106,6 +108,13 @@ impl Listeners {
         http.map_or(Ok(()), |http| {
             http.serve(&HttpContext::Starting(reason.clone()))
         })
+    }
+
+    /// Copies of the listeners for ordinary clients.
+    fn client_sockets(&self) -> io::Result<Vec<Socket>> {
+        let tcp = self.tcp.iter().chain(&self.tls).map(SockRef::from);
+        let all = tcp.chain(self.unix.iter().map(SockRef::from));
+        all.map(|listener| listener.try_clone()).collect()
     }
 
     /// The TCP addresses.
@@ -228,6 +237,7 @@ impl Drop for AcceptGuard<'_> {
 /// The threads that serve connections.
 pub struct IoThreads {
     senders: Vec<mpsc::Sender<AcceptedConnection>>,
+    runtimes: Vec<Handle>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -236,6 +246,7 @@ impl IoThreads {
     pub fn start(shared: &Arc<Shared>, count: usize) -> io::Result<Self> {
         let mut io_threads = Self {
             senders: Vec::new(),
+            runtimes: Vec::new(),
             threads: Vec::new(),
         };
         for number in 0..count.max(1) {
@@ -247,6 +258,7 @@ impl IoThreads {
                     allocator::collect_if_asked();
                 })
                 .build()?;
+            io_threads.runtimes.push(runtime.handle().clone());
             let (sender, receiver) = mpsc::channel(MAX_HANDOVERS);
             let shared = Arc::clone(shared);
             let thread = std::thread::Builder::new()
@@ -264,6 +276,7 @@ impl IoThreads {
 
     /// Accepts on all listeners until the future is dropped. Runs in any runtime.
     pub async fn accept(&self, shared: &Arc<Shared>, listeners: Listeners) -> anyhow::Result<()> {
+        let _guard = HangGuard::start(shared, &self.runtimes, listeners.client_sockets()?)?;
         let mut accepting = tokio::task::JoinSet::new();
         let plain = listeners.tcp.into_iter().map(|listener| (listener, false));
         let tls = listeners.tls.into_iter().map(|listener| (listener, true));

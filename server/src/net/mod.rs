@@ -4,6 +4,7 @@
 //! never crosses threads, and there is no work stealing.
 
 pub mod forwarded;
+mod hang_guard;
 mod http;
 pub mod listener;
 mod replica;

@@ -53,6 +53,7 @@ mod running_reads;
 mod space;
 mod strays;
 mod trim;
+mod usage;
 mod verify;
 mod view;
 pub(crate) mod writeback;
@@ -95,6 +96,7 @@ use presync::Presync;
 use running_reads::RunningReads;
 use space::{CHECK_BYTES, DiskSpace};
 use trim::Trimmer;
+use usage::DiskUsage;
 use view::{LsmView, detached};
 use writeback::Writeback;
 use zeros::Zeros;
@@ -106,7 +108,7 @@ const KEYSPACE: &str = "records";
 const L0_TABLES: u8 = 8;
 
 /// Bits per key of the Bloom filters, by level. Ingested tables count as the second level. A lookup checks each of their runs, so with 10
-/// bits and 24 runs, every fifth lookup of a missing key would read the disk.
+/// bits and 48 runs, every third lookup of a missing key would read the disk.
 const FILTER_BITS: [f32; 3] = [16.0, 16.0, 10.0];
 
 /// [`keeper`] gets the limit on open tables divided by this.
@@ -248,6 +250,7 @@ pub struct LsmEngine {
     failure: Arc<EngineFailure>,
     read_timer: Option<ReadTimer>,
     reads: Arc<RunningReads>,
+    usage: Arc<DiskUsage>,
 }
 
 impl LsmEngine {
@@ -306,7 +309,13 @@ impl LsmEngine {
         let high_water = high_water.transpose()?;
         let failure = Arc::default();
         let presync = options.unsynced_tail.then(|| Presync::new(dir));
-        let inspect = deleted::inspection(dir, &keyspace, &failure);
+        let usage = Arc::new(DiskUsage::new(&keyspace, (!options.ingests).then_some(dir)));
+        let find_deleted = deleted::inspection(dir, &keyspace, &failure);
+        let measured = Arc::clone(&usage);
+        let inspect = move || {
+            find_deleted();
+            measured.measure();
+        };
         let keeper = FileKeeper::start(dir, options.open_tables / KEPT_PART, inspect)?;
         let keeper = Arc::new(keeper);
         let (mut trimmer, mut compactor) = (None, None);
@@ -359,6 +368,7 @@ impl LsmEngine {
             failure,
             read_timer: options.read_timer,
             reads: Arc::default(),
+            usage,
         })
     }
 
@@ -444,7 +454,7 @@ impl LsmEngine {
         drop(ingesting);
         // The tables that one compaction has replaced must not wait for the end of the next.
         trim::release_old_states(&self.database, &self.keyspace, &self.opening);
-        self.space.want(self.keyspace.disk_space());
+        self.space.want(self.usage.measure());
         compactor.ingested();
         self.keeper.wake();
         ingested
@@ -614,14 +624,11 @@ impl Engine for LsmEngine {
     }
 
     fn disk_bytes(&self) -> u64 {
-        // Ingestions leave the journal empty: a sparse file, which would count as 64 MB.
-        if self.compactor.is_some() {
-            return self.keyspace.disk_space();
-        }
-        // fjall's own sum takes the journal's lock, so it would wait for a sync.
-        let journals = journal::journals(&self.dir).unwrap_or_default();
-        let lengths = journals.iter().filter_map(|path| path.metadata().ok());
-        self.keyspace.disk_space() + lengths.map(|it| it.len()).sum::<u64>()
+        self.usage.measure()
+    }
+
+    fn recent_disk_bytes(&self) -> u64 {
+        self.usage.last_bytes()
     }
 }
 

@@ -179,6 +179,10 @@ pub trait Engine: Reader + 'static {
     fn view(&self) -> Arc<dyn Reader>;
     /// Bytes on disk, approximately.
     fn disk_bytes(&self) -> u64;
+    /// Like [`Engine::disk_bytes`], but it may be a few seconds old. It never waits, even if the disk hangs.
+    fn recent_disk_bytes(&self) -> u64 {
+        self.disk_bytes()
+    }
 }
 
 /// The two engines of a node.

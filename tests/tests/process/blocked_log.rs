@@ -3,6 +3,8 @@
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::process::Command;
+use std::sync::mpsc::channel;
+use std::time::Duration;
 
 use tests::process::Server;
 
@@ -25,6 +27,10 @@ fn a_blocked_log_drops_lines_and_reports_them_when_it_is_read_again() {
     assert_eq!(client.text(&["SET", "key", "value"]), "OK");
     assert_ne!(client.info("stats", "log_lines_dropped"), "0");
 
-    let mut lines = BufReader::new(pipe).lines().map_while(Result::ok);
-    assert!(lines.any(|line| line.contains("log lines were dropped")));
+    let (sender, report) = channel();
+    std::thread::spawn(move || {
+        let mut lines = BufReader::new(pipe).lines().map_while(Result::ok);
+        sender.send(lines.any(|line| line.contains("log lines were dropped")))
+    });
+    assert_eq!(report.recv_timeout(Duration::from_secs(30)), Ok(true));
 }

@@ -21,6 +21,11 @@ impl Region {
         self.router.status()
     }
 
+    /// See [`Status::disk_hang_ms`].
+    pub fn disk_hang_ms(&self) -> u64 {
+        self.router.disk_hang_ms()
+    }
+
     /// The leader, with its term and epoch.
     pub fn leadership(&self) -> Leadership {
         self.router.leadership()
@@ -152,12 +157,12 @@ impl Region {
 
     /// The bytes on disk of the data.
     pub fn data_disk_bytes(&self) -> u64 {
-        self.engines.kv.disk_bytes()
+        self.engines.kv.recent_disk_bytes()
     }
 
     /// The bytes on disk of the logs, which all Regions of the node share.
     pub fn log_disk_bytes(&self) -> u64 {
-        self.engines.raft.disk_bytes()
+        self.engines.raft.recent_disk_bytes()
     }
 
     /// Unix time in milliseconds of the last checkpoint; of the node's start before the first one.

@@ -117,7 +117,7 @@ impl Regions {
 
     /// For how long a read or write of this node's disk has been hanging; 0 if none is.
     pub fn disk_hang_ms(&self) -> u64 {
-        let hangs_ms = self.each().into_iter().map(|it| it.status().disk_hang_ms);
+        let hangs_ms = self.each().into_iter().map(|it| it.disk_hang_ms());
         hangs_ms.max().unwrap_or(0)
     }
 

@@ -23,7 +23,7 @@ pub(crate) use native::remap;
 pub use native::{BOOT_CLOCK, boot_id, input_from_memory, refuse_huge_pages, resident_bytes};
 pub use native::{COARSE_CLOCK, THREAD_USAGE, abstract_address, machine_bytes};
 
-use std::os::fd::BorrowedFd;
+use std::os::fd::{BorrowedFd, FromRawFd as _, OwnedFd, RawFd};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
@@ -48,6 +48,17 @@ pub async fn hang_up(socket: BorrowedFd<'_>) {
 /// Whether the other end has reset the connection since the last call. One that has closed only its sending half does not reset it.
 pub fn was_reset(socket: BorrowedFd<'_>) -> bool {
     matches!(socket2::SockRef::from(&socket).take_error(), Ok(Some(_)))
+}
+
+/// Duplicates a file descriptor that another thread owns. That thread may have closed it, so check what the copy refers to.
+#[expect(unsafe_code, reason = "the safe functions need the descriptor's owner")]
+pub fn duplicate(descriptor: RawFd) -> std::io::Result<OwnedFd> {
+    // SAFETY: the call touches no memory, and fails if the number is not open.
+    match unsafe { libc::fcntl(descriptor, libc::F_DUPFD_CLOEXEC, 0) } {
+        -1 => Err(std::io::Error::last_os_error()),
+        // SAFETY: the descriptor is new, so nothing else owns it.
+        copy => Ok(unsafe { OwnedFd::from_raw_fd(copy) }),
+    }
 }
 
 #[cfg(test)]

@@ -27,9 +27,7 @@ pub(super) fn write_in_place(dir: &Path) -> io::Result<()> {
     if length >= NEW_JOURNAL_BYTES {
         return Ok(());
     }
-    let Some(number) = descriptor_of(&path)? else {
-        return Ok(());
-    };
+    let number = descriptor_of(&path)?;
     #[expect(unsafe_code, reason = "fjall does not expose the file of its journal")]
     // SAFETY: only fjall has this file open. It closes the file when it begins the next journal, which needs a write.
     let descriptor = unsafe { BorrowedFd::borrow_raw(number) };
@@ -45,14 +43,20 @@ pub(super) fn write_in_place(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The descriptor with which this process has `path` open. `None` unless there is exactly one.
-fn descriptor_of(path: &Path) -> io::Result<Option<RawFd>> {
+/// The descriptor with which this process has `path` open. Fails unless there is exactly one.
+fn descriptor_of(path: &Path) -> io::Result<RawFd> {
     let numbers: Vec<RawFd> = fs::read_dir("/proc/self/fd")?
         .flatten()
         .filter(|link| fs::read_link(link.path()).is_ok_and(|target| target == path))
         .filter_map(|link| link.file_name().to_str()?.parse().ok())
         .collect();
-    Ok(numbers.first().copied().filter(|_| numbers.len() == 1))
+    match numbers[..] {
+        [number] => Ok(number),
+        _ => Err(io::Error::other(format!(
+            "it is open {} times",
+            numbers.len()
+        ))),
+    }
 }
 
 #[cfg(test)]
