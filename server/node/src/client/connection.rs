@@ -27,6 +27,7 @@ use super::pipeline::Pipeline;
 use super::read_ahead::{ReadAhead, Socket};
 use super::registered::Registered;
 use super::runner::{PipelineRunner, note_received, note_sent};
+use crate::region::batch::MAX_BATCH_BYTES;
 use crate::services::{Shared, request_memory, users};
 use crate::store::StopMode;
 
@@ -183,6 +184,7 @@ impl<S: Socket> ClientConnection<S> {
             if received == 0 {
                 return Ok(ClosedBy::Client);
             }
+            let received = received + self.read_on();
             note_received(&self.shared, &client, received);
             client.note_activity();
             loop {
@@ -218,6 +220,16 @@ impl<S: Socket> ClientConnection<S> {
                 return Ok(ClosedBy::Server);
             }
         }
+    }
+
+    /// Reads more of a long pipeline, if the node has room for it now. Returns the number of bytes.
+    #[inline]
+    fn read_on(&mut self) -> usize {
+        if !self.pipeline.may_read_on() || !self.session.authenticated {
+            return 0;
+        }
+        let permit = request_memory::to_receive(&self.shared, MAX_BATCH_BYTES).now_or_never();
+        permit.map_or(0, |permit| self.pipeline.read_on(&mut self.stream, permit))
     }
 
     /// Waits until the node has room for a large request. Meanwhile its rest stays in the socket.

@@ -3,13 +3,15 @@
 use std::io;
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, BufMut as _, BytesMut};
+use futures_util::FutureExt as _;
 use os::allocator;
 use parking_lot::Mutex;
 use resp::{Limits, ProtocolError, Request, RequestParser};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::{Instant, timeout_at};
 
+use crate::region::batch::MAX_BATCH_BYTES;
 use crate::services::request_memory::Permit;
 
 /// Requests that one round takes; the rest of a longer pipeline waits for the next. Bounds the spans kept per connection,
@@ -66,6 +68,8 @@ pub struct Pipeline {
     /// When the first request in the buffer, or its transaction, was admitted, if it is large.
     admitted_at: Option<Instant>,
     permit: Mutex<Option<Permit>>,
+    /// The permit is for the bytes of [`Self::read_on`].
+    has_read_on: bool,
     /// The memory of the commands since MULTI. They count as a part of the next request.
     pub queued_bytes: usize,
 }
@@ -84,6 +88,7 @@ impl Pipeline {
             admitted_at: None,
             queued_bytes: 0,
             permit: Mutex::new(None),
+            has_read_on: false,
         }
     }
 
@@ -106,6 +111,33 @@ impl Pipeline {
         self.is_idle = false;
         self.space().extend_from_slice(&first[..received]);
         Ok(received)
+    }
+
+    /// Whether the last read has filled the buffer, and more of a pipeline could join the same batch.
+    #[inline]
+    pub fn may_read_on(&self) -> bool {
+        self.buffer.len() == self.buffer.capacity()
+            && self.buffer.len() < MAX_BATCH_BYTES
+            && self.admitted_at.is_none()
+    }
+
+    /// Reads what else has arrived, up to the size of a batch, and returns the number of bytes. Each batch of writes waits for the disk and
+    /// for the other nodes, so a pipeline should need few. `permit` is kept until the requests have run.
+    pub fn read_on(&mut self, stream: &mut (impl AsyncRead + Unpin), permit: Permit) -> usize {
+        let before = self.buffer.len();
+        while self.may_read_on() {
+            let length = self.buffer.len();
+            self.buffer.reserve(length.min(MAX_BATCH_BYTES - length));
+            self.held_bytes = self.held_bytes.max(self.buffer.capacity());
+            let mut room = (&mut self.buffer).limit(MAX_BATCH_BYTES - length);
+            // After an error, the next read finds the connection closed.
+            if !matches!(stream.read_buf(&mut room).now_or_never(), Some(Ok(1..))) {
+                break;
+            }
+        }
+        self.admit(permit);
+        self.has_read_on = true;
+        self.buffer.len() - before
     }
 
     /// Until when the client may keep its permit while it sends.
@@ -262,6 +294,7 @@ impl Pipeline {
         let parsed = self.count > 0 || self.consumed > 0;
         if parsed
             && self.admitted_at.is_some()
+            && !self.has_read_on
             && (self.queued_bytes == 0 || self.deadline() < Some(Instant::now()))
         {
             self.admitted_at = None;
@@ -288,14 +321,25 @@ impl Pipeline {
             allocator::note_freed(self.held_bytes);
             self.held_bytes = 0;
         }
-        parsed && !self.buffer.is_empty()
+        let has_more = parsed && !self.buffer.is_empty();
+        if self.has_read_on && !has_more {
+            // An incomplete request that is large needs a permit of its own size.
+            (self.has_read_on, self.admitted_at) = (false, None);
+            *self.permit.get_mut() = None;
+            self.shrink();
+        }
+        has_more
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{MAX_REQUESTS_PER_ROUND, Pipeline, READ_BYTES};
+    use std::sync::Arc;
+
     use resp::Limits;
+    use tokio::sync::Semaphore;
+
+    use super::{MAX_BATCH_BYTES, MAX_REQUESTS_PER_ROUND, Pipeline, READ_BYTES};
 
     /// What a connection does with bytes that arrive in two parts.
     fn run(parts: [&[u8]; 2]) -> Vec<Vec<Vec<u8>>> {
@@ -315,6 +359,31 @@ mod tests {
             }
         }
         commands
+    }
+
+    #[tokio::test]
+    async fn a_long_pipeline_is_read_a_batch_at_a_time_under_a_permit() {
+        let set = format!(
+            "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1000\r\n{}\r\n",
+            "v".repeat(1000)
+        );
+        let (input, room) = (set.repeat(1000), Arc::new(Semaphore::new(1)));
+        let (mut stream, mut pipeline) = (input.as_bytes(), Pipeline::new(Limits::default()));
+        let mut rounds = Vec::new();
+        while pipeline.receive(&mut stream).await.expect("a slice") > 0 {
+            assert!(pipeline.may_read_on());
+            let permit = Arc::clone(&room).try_acquire_owned();
+            pipeline.read_on(&mut stream, permit.expect("the last one is returned"));
+            assert!(pipeline.buffered() <= MAX_BATCH_BYTES);
+            pipeline.parse(usize::MAX).expect("well-formed");
+            rounds.push(pipeline.len());
+            while pipeline.finish() {
+                assert_eq!(room.available_permits(), 0);
+                pipeline.parse(usize::MAX).expect("well-formed");
+            }
+            assert!(pipeline.capacity() <= READ_BYTES);
+        }
+        assert_eq!((rounds.len(), rounds.iter().sum::<usize>()), (4, 1000));
     }
 
     #[test]

@@ -35,20 +35,18 @@ use crate::{Error, Result};
 /// With this many runs in the first level, an ingestion waits for a compaction. A manifest counts up to 255.
 const MOST_RUNS: usize = 128;
 /// While compactions fail, writes are refused from this many runs on. That leaves room for many checkpoints of deletions.
-const MANY_RUNS: usize = 32;
+const MANY_RUNS: usize = 64;
 /// A compaction of the first level that would gain little waits for this many runs, or for `POSTPONED_BYTES` in them.
-const POSTPONED_RUNS: usize = 24;
+const POSTPONED_RUNS: usize = 48;
 /// That is what the usual number of runs takes with checkpoints of the default size.
 const POSTPONED_BYTES: u64 = 512 << 20;
-/// All runs overlap the whole next level, which a compaction rewrites. It gains little while that level is over this many times larger.
-const NEXT_LEVEL_RATIO: u64 = 2;
 /// An ingestion that knows the live data waits for a compaction once the first level, and the tables beyond twice that data,
 /// both take this much.
 const WAITING_BYTES: u64 = 128 << 20;
 /// A compaction may take minutes, so writers are only slowed down.
 const LONGEST_WAIT: Duration = Duration::from_millis(500);
-/// A lookup checks a filter in each run. That takes as long as compacting this many bytes.
-const BYTES_PER_FILTER_CHECK: u64 = 256;
+/// A lookup checks a filter in each run. That takes as long as compacting this many bytes, if the disk limits the compaction to 200 MB/s.
+const BYTES_PER_FILTER_CHECK: u64 = 64;
 /// After this many lookups, the thread checks whether they are worth a compaction.
 const READS_PER_CHECK: u64 = 1 << 15;
 /// After a failure the thread waits for one, two, four … of these intervals, or as many requests.
@@ -359,9 +357,10 @@ impl CompactionWorker {
         let checked_bytes =
             self.state.reads.load(Ordering::Relaxed) * runs as u64 * BYTES_PER_FILTER_CHECK;
         let pays_for_reads = checked_bytes > first_two.max(reclaim::TABLE_BYTES);
+        // All runs overlap the whole next level, which a compaction rewrites. It gains little while that level is larger than they are.
         let is_too_small = first_bytes < POSTPONED_BYTES
             && (self.state.is_seldom_read.load(Ordering::Relaxed)
-                || !pays_for_reads && first_bytes * NEXT_LEVEL_RATIO < first_two - first_bytes);
+                || !pays_for_reads && first_bytes < first_two - first_bytes);
         // With fewer runs than `L0_TABLES`, only the deeper levels can have work.
         if is_too_small
             && (usize::from(L0_TABLES)..POSTPONED_RUNS).contains(&runs)
