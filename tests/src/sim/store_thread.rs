@@ -31,6 +31,12 @@ impl World {
         self.node(store).disk_hangs_until_ns = self.time_ns + ms * 1_000_000;
     }
 
+    /// For how long this node's disk has been hanging, as `INFO` shows it.
+    pub fn disk_hang_ms(&self, store: u64) -> u64 {
+        let running = self.nodes[&StoreId(store)].running.as_ref();
+        running.expect("it runs").router.disk_hang_ms()
+    }
+
     /// Runs after every event on a node: runs rounds until its store thread would sleep.
     pub(super) fn settle(&mut self, store: StoreId) {
         if self.is_up(store.get()) && self.nodes[&store].paused_until_ns > self.time_ns {

@@ -178,6 +178,7 @@ fn a_single_voter_waits_for_its_disk() {
     world.hang_disk(only, 10_000);
     let write = world.invoke(only, 1, Client::Write(1));
     world.run_ms(9_000);
+    assert!(world.disk_hang_ms(only) > 8_000);
     assert_eq!(world.outcome(write), None);
     assert_eq!(world.read(only, 2), Some(None));
     world.run_ms(1_100);

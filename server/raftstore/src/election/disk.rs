@@ -189,6 +189,11 @@ impl Peer {
         }
     }
 
+    /// Whether a read or a write had lasted for a whole tick at the last tick.
+    pub(crate) fn is_waiting_for_disk(&self) -> bool {
+        self.disks.wait_us > 0
+    }
+
     fn hung_us(&self) -> u64 {
         HUNG_TIMEOUTS * self.config.min_timeout_ns() / 1_000
     }

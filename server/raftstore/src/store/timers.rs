@@ -139,6 +139,8 @@ impl Rest {
         self.is_idle =
             now >= self.log_end.1 + IDLE_AFTER && !expiry.is_near && peer.has_nothing_under_way();
         self.sleep = match (self.is_idle, peer.is_only_member()) {
+            // The wait for the disk is counted in ticks.
+            _ if peer.is_waiting_for_disk() => Sleep::Ticks(0),
             (false, false) => Sleep::Ticks(0),
             (false, true) => Sleep::Until(expiry.due),
             (true, false) => Sleep::Ticks(peer.idle_ticks()),
