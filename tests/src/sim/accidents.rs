@@ -1,8 +1,10 @@
 //! Disks that are rolled back, and second clusters on empty disks.
 //!
-//! The world has no files, secrets or addresses. A node whose files are damaged does not start, so here it is a node without its disk.
+//! The world has no table files, secrets or addresses. A node whose files are damaged does not start, so here it is a node without its disk.
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use rand::Rng as _;
@@ -18,19 +20,27 @@ pub struct DiskImage {
     pub(super) kv: BTreeMap<RegionId, Arc<MemoryEngine>>,
     pub(super) raft: Arc<MemoryEngine>,
     pub(super) birth: u64,
+    /// The files of received snapshots, with their contents. An installation that was under way needs its file.
+    pub(super) snapshots: Vec<(PathBuf, Vec<u8>)>,
 }
 
 impl World {
     /// Crashes the node if it runs, and copies its disk.
     pub fn copy_disk(&mut self, store: u64) -> DiskImage {
         self.crash_if_up(store);
-        self.node(store).copy_disk()
+        let files = fs::read_dir(self.snapshots.path().join(store.to_string()));
+        let paths = files.into_iter().flatten().flatten().map(|it| it.path());
+        let snapshots = paths.map(|path| (path.clone(), fs::read(path).expect("a file")));
+        self.node(store).copy_disk(snapshots.collect())
     }
 
     /// Crashes the node if it runs, and gives it this disk.
     pub fn roll_back(&mut self, store: u64, image: DiskImage) {
         self.crash_if_up(store);
         tracing::info!(target: "sim", "the disk of {store} is replaced by a copy");
+        for (path, contents) in &image.snapshots {
+            fs::write(path, contents).expect("its directory stays");
+        }
         self.node(store).insert_disk(image);
     }
 

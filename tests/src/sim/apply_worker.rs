@@ -61,8 +61,7 @@ impl World {
     pub(super) fn follow_driver(&mut self, store: StoreId) {
         let running = self.node(store.get()).running.as_mut().expect("it runs");
         let has_work = running.receive_work();
-        let applied = LogIndex(running.machine.dataset().read().apply_state().applied_index);
-        let checked = running.worker.checked;
+        let (checked, applied) = (running.worker.checked, running.executed());
         if applied > checked {
             let raft = &*self.nodes[&store].raft;
             let entries = stored_entries(raft, FIRST_REGION, checked.next(), applied.next());

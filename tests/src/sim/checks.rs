@@ -1,8 +1,9 @@
 //! The checkers of the log, the lease and the replicas' data.
 
-use storage::ids::StoreId;
+use storage::ids::{LogIndex, StoreId};
 
 use super::node::AppliedEntry;
+use super::replica::Running;
 use super::sabotage::Sabotage;
 use super::world::World;
 
@@ -28,12 +29,16 @@ impl World {
 
     /// A read under a lease must see all that this node has applied. Faults that break leases are left for the history check to find.
     pub(super) fn assert_not_ahead_of_lease(&self, store: StoreId) {
-        let (applied, seed) = (self.applied(store.get()), self.options.seed);
+        let executed = |store: u64| {
+            let running = self.nodes[&StoreId(store)].running.as_ref();
+            running.map_or(LogIndex(0), Running::executed)
+        };
+        let (applied, seed) = (executed(store.get()), self.options.seed);
         let is_honest = self.options.sabotage == Sabotage::None && !self.options.pauses_stop_clocks;
         let is_honest = is_honest && self.nodes.values().all(|node| !node.is_foreign);
         for other in self.nodes.keys().map(|it| it.get()).filter(|_| is_honest) {
             assert!(
-                self.applied(other) >= applied || !self.has_lease(other),
+                executed(other) >= applied || !self.has_lease(other),
                 "seed {seed}: {store} has executed entry {applied} before {other}, which holds a lease"
             );
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -437,7 +437,7 @@ impl Node {
     }
 
     /// A copy of what is synced on the disk.
-    pub(super) fn copy_disk(&mut self) -> DiskImage {
+    pub(super) fn copy_disk(&mut self, snapshots: Vec<(PathBuf, Vec<u8>)>) -> DiskImage {
         // A power cut ends the use of an engine, so the node gets a copy too.
         let copy = |engine: &mut Arc<MemoryEngine>| {
             let image = engine.power_cut(None);
@@ -452,6 +452,7 @@ impl Node {
                 .collect(),
             raft: copy(&mut self.raft),
             birth: self.birth,
+            snapshots,
         }
     }
 

@@ -64,6 +64,11 @@ impl Running {
         })
     }
 
+    /// The last entry whose effect a read sees. The Peer learns of it a little later.
+    pub(super) fn executed(&self) -> LogIndex {
+        LogIndex(self.machine.dataset().read().apply_state().applied_index)
+    }
+
     /// Queues the driver's new work. Returns true if the worker was idle and has work now.
     pub(super) fn receive_work(&mut self) -> bool {
         let (was_idle, mut messages) = (self.worker.queue.is_empty(), Vec::new());

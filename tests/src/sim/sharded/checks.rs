@@ -20,6 +20,7 @@ use super::serve::read;
 use crate::sim::Sabotage;
 use crate::sim::accounts::account;
 use crate::sim::node::AppliedEntry;
+use crate::sim::replica::Running;
 
 /// The database that holds only the [`fixed_keys`].
 pub(super) const FIXED_DB: u32 = 1;
@@ -330,7 +331,7 @@ impl Scene {
             .filter(|it| it.id != at && it.has_lease(region))
         {
             assert!(
-                other.inspect(region, |it| it.peer().applied()) >= Some(index),
+                other.inspect(region, Running::executed) >= Some(index),
                 "{at} has executed entry {index} of Region {region} before {}, which holds a lease",
                 other.id
             );
