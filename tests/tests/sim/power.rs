@@ -32,6 +32,30 @@ fn settled(world: &mut World) -> (u64, Vec<u64>) {
 }
 
 #[test]
+fn a_late_answer_to_an_earlier_campaign_does_not_elect_a_node_that_has_lost_its_tail() {
+    let mut world = world(3, Sabotage::None);
+    let (leader, others) = settled(&mut world);
+    let (forgetful, lagging) = (others[0], others[1]);
+    world.run_ms(1_000 - world.true_ms() % 1_000 + 100);
+    world.cut(leader, lagging);
+    world.write(leader, 1, 1);
+    world.hang_disk(forgetful, LONG_MS);
+    world.hold(forgetful, lagging);
+    world.isolate(leader);
+    world.run_ms(1_500);
+    world.lose_unsynced(forgetful);
+    world.restart(forgetful);
+    world.run_ms(LONG_MS);
+    assert!(world.last_log_index(forgetful) < world.applied(leader));
+    while world.release_one() {
+        world.run_ms(5);
+    }
+    assert_eq!(world.leader(), None);
+    world.converge();
+    assert_eq!(world.peek(forgetful, 1), Some(1));
+}
+
+#[test]
 fn no_seed_loses_what_was_acknowledged() {
     let acknowledged: u64 = (0..SEEDS)
         .map(|seed| swarm::run_unsynced(seed, Sabotage::None).acknowledged)

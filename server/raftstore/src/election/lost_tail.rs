@@ -307,6 +307,11 @@ impl Peer {
                 (!trusted)
                     .then_some("that asks for a vote, while this node's log may be incomplete")
             }
+            // Raft still becomes a pre-candidate on its own timer, and would count the answer to a request from before the restart.
+            MessageType::MsgRequestPreVoteResponse | MessageType::MsgRequestVoteResponse => {
+                (!message.reject && !self.may_campaign())
+                    .then_some("that grants a vote, while this node's log may be incomplete")
+            }
             MessageType::MsgTimeoutNow => {
                 let gap = self.lost_tail.gap.as_ref();
                 gap.map(|_| "that transfers leadership, while this node's log may be incomplete")
