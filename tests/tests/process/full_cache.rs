@@ -64,6 +64,30 @@ fn check_all_ways(client: &mut Client) {
 }
 
 #[test]
+fn a_writer_that_keeps_adding_a_few_keys_with_an_expiry_gets_oom_near_the_limit() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = Server::start(dir.path(), &OPTIONS);
+    let (mut client, value) = (node.client(), "v".repeat(200));
+    let is_refused = (0..200).any(|round| {
+        let names: Vec<_> = (0..100)
+            .map(|nth| format!("{round:0396}:{nth:03}"))
+            .collect();
+        let pair = |name| {
+            [
+                ["SETEX", name, "3600", &value],
+                ["ZADD", "names", "1", name],
+            ]
+        };
+        let commands: Vec<_> = names.iter().flat_map(|name| pair(name.as_str())).collect();
+        let commands: Vec<&[&str]> = commands.iter().map(|it| &it[..]).collect();
+        is_oom(&pipeline(&mut client, &commands))
+    });
+    assert!(is_refused);
+    let members: usize = client.text(&["ZCARD", "names"]).parse().expect("a number");
+    assert!((6_000..=(4 << 20) / 400).contains(&members), "{members}");
+}
+
+#[test]
 fn a_write_can_use_memory_that_was_just_freed() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::start(dir.path(), &OPTIONS);

@@ -158,6 +158,12 @@ impl Evictor {
                 Resource::Disk => self.on_disk.victims(|| dataset.read(), left, random())?,
                 Resource::Indexes => self.indexed_victims(machine, left, [random(), random()])?,
             };
+            // With few keys to choose from, each sample has the same ones.
+            if due.resource == Resource::Memory
+                && sample.first().is_some_and(|it| due.victims.contains(it))
+            {
+                break;
+            }
             let is_last = match due.resource {
                 Resource::Memory => sample.is_empty(),
                 Resource::Disk => {

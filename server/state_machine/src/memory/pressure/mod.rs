@@ -153,9 +153,13 @@ impl Pressure {
                 0
             };
             // A few keys that expire take long to find among many on disk, so new ones could keep coming.
-            let are_too_few = || {
-                data.resource == Resource::Disk
-                    && over > data.evictable_bytes() + limit / DOUBT_PARTS
+            // In memory, writers that add a few such keys with each request would never find that none is left.
+            let are_too_few = || match data.resource {
+                Resource::Disk => over > data.evictable_bytes() + limit / DOUBT_PARTS,
+                _ => {
+                    over > limit / HIGH_PARTS
+                        && data.few_evictable_bytes().is_some_and(|it| over > it)
+                }
             };
             let is_full = over > 0 && (!data.has_victims() || are_too_few());
             self.own.set(limit, over, part, is_full);
@@ -164,7 +168,11 @@ impl Pressure {
 
     fn check_all(&self, dataset: &Dataset) {
         let data = dataset.data_limit();
-        let (bytes, evictable_bytes) = (data.used_bytes(), data.evictable_bytes());
+        let exact_bytes = (self.is_high() || self.is_full_here())
+            .then(|| data.few_evictable_bytes())
+            .flatten();
+        let evictable_bytes = exact_bytes.unwrap_or_else(|| data.evictable_bytes());
+        let bytes = data.used_bytes();
         // The search for leftovers is slow, and matters only when memory may be full.
         let is_moving = dataset.shard().open().is_some()
             || (evictable_bytes == 0 && self.is_over() && dataset.has_leftovers());

@@ -12,6 +12,9 @@ const SPARE_PARTS: u64 = 512;
 /// A cache with `maxdisk` evicts the keys of indexes that take more than this many 32nds of `maxmemory`.
 const EVICTED_ABOVE: u64 = 14;
 
+/// See [`Limit::few_evictable_bytes`].
+const FEW_KEYS: usize = 1024;
+
 /// What a limit counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource {
@@ -157,6 +160,18 @@ impl Limit<'_> {
             false => it.data_bytes() as u64,
         };
         databases().filter(|it| it.resident > 0).map(bytes).sum()
+    }
+
+    /// The exact bytes of the keys that a volatile policy may evict from memory, if they are few. The estimate is useless then, because
+    /// one large key without an expiry raises the average size. It takes a lookup for each key.
+    pub fn few_evictable_bytes(self) -> Option<u64> {
+        let dataset = self.dataset;
+        let are_few = self.resource == Resource::Memory
+            && dataset.cache().evicts()
+            && dataset.limits().policy.is_volatile()
+            && dataset.expiring_keys() <= FEW_KEYS as u64;
+        let entries = are_few.then(|| dataset.expiring_from(0, FEW_KEYS))?;
+        Some(entries.map(|(_, it)| it.allocated_bytes() as u64).sum())
     }
 
     /// The Region's part, by size, of the node's excess beyond `slack_bytes`. 0 if it has no victims.

@@ -187,7 +187,11 @@ impl Chooser {
             EvictionPolicy::VolatileTtl => samples.max(1),
             _ => KEYS_PER_SAMPLE * samples.max(1),
         };
-        let most = candidates.len().div_ceil(one_of);
+        let most = match policy.is_volatile() && dataset.expiring_keys() <= SAMPLE_KEYS as u64 {
+            // The sample has all keys that may go, so its order is exact.
+            true => candidates.len(),
+            false => candidates.len().div_ceil(one_of),
+        };
         candidates.sort_unstable_by_key(|(eviction_score, ..)| Reverse(*eviction_score));
         let (mut victims, mut freed) = (Vec::new(), 0);
         for (_, db, entry) in candidates.into_iter().take(most) {
@@ -247,30 +251,43 @@ impl Chooser {
         dataset: &'a Dataset,
         random: &mut u64,
     ) -> Vec<(PhysicalDb, &'a Entry)> {
-        let databases = || (0..ALL_DB_COUNT).map(PhysicalDb);
-        let (mut all, mut expiring) = (0, 0);
-        for database in dataset.databases.iter() {
-            all += database.resident;
-            expiring += database.expiry.keys();
+        let expiring = dataset.expiring_keys();
+        if expiring <= SAMPLE_KEYS as u64 {
+            return dataset.expiring_from(0, SAMPLE_KEYS).collect();
         }
+        let all: u64 = dataset.databases.iter().map(|it| it.resident).sum();
         if expiring * MANY_EXPIRE_PARTS >= all {
             return self.sample(dataset, |entry| entry.expire_at_ms().is_some());
         }
-        let mut found = Vec::new();
-        for _ in 0..SAMPLE_KEYS / KEYS_PER_TIME {
-            // A key may be found twice. It is still deleted only once.
-            let from = random::next(random);
-            for db in databases() {
-                let database = dataset.database(db);
-                for at in database.expiry.sample(from, KEYS_PER_TIME) {
-                    let is_served = dataset.shard.serves(Slot(at.slot));
-                    let table = database.slot(at.slot).filter(|_| is_served);
-                    let entries = table.into_iter().flat_map(|table| table.with_hash(at.hash));
-                    let expiring = entries.filter(|entry| entry.expire_at_ms().is_some());
-                    found.extend(expiring.map(|entry| (db, entry)));
-                }
-            }
-        }
-        found
+        // A key may be found twice. It is still deleted only once.
+        (0..SAMPLE_KEYS / KEYS_PER_TIME)
+            .flat_map(|_| dataset.expiring_from(random::next(random), KEYS_PER_TIME))
+            .collect()
+    }
+}
+
+impl Dataset {
+    /// The number of keys in memory that have an expiry.
+    pub(crate) fn expiring_keys(&self) -> u64 {
+        self.databases.iter().map(|it| it.expiry.keys()).sum()
+    }
+
+    /// Up to `count` such keys of each database, in the order of their expiry. `random` picks the time of the first; 0 picks the earliest.
+    pub(crate) fn expiring_from(
+        &self,
+        random: u64,
+        count: usize,
+    ) -> impl Iterator<Item = (PhysicalDb, &Entry)> {
+        (0..ALL_DB_COUNT).map(PhysicalDb).flat_map(move |db| {
+            let database = self.database(db);
+            let positions = database.expiry.sample(random, count);
+            let served = positions.filter(|at| self.shard.serves(Slot(at.slot)));
+            let entries = served.flat_map(|at| {
+                let table = database.slot(at.slot).into_iter();
+                table.flat_map(move |table| table.with_hash(at.hash))
+            });
+            let expiring = entries.filter(|entry| entry.expire_at_ms().is_some());
+            expiring.map(move |entry| (db, entry))
+        })
     }
 }
