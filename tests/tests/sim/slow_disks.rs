@@ -118,7 +118,7 @@ fn with_lagging_follower(log_retention_bytes: u64) -> (World, u64, u64) {
 
 #[test]
 fn a_leader_keeps_its_lease_while_it_reads_old_entries_for_a_follower() {
-    let (mut world, leader, lagging) = with_lagging_follower(1 << 20);
+    let (mut world, leader, lagging) = with_lagging_follower(1 << 30);
     let (term, behind) = (world.term(leader), world.applied(leader));
     world.run_ms(100);
     // Longer than an election timeout, but too short to count as a hang.
