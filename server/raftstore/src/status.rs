@@ -65,6 +65,8 @@ pub struct PeerProgress {
     pub priority: i64,
     /// A snapshot is on its way to it, or it has lost its keys and waits for one.
     pub snapshot: bool,
+    /// It has lost its keys in memory-only mode, so it acknowledges no write.
+    pub lacks_keys: bool,
     /// It is an active voter that has caught up, is not of last resort, and whose disk is no worse than the leader's.
     pub may_lead: bool,
 }
@@ -275,6 +277,7 @@ impl Peer {
                 priority: self.priority_of(id),
                 may_lead: votes(id) && self.may_lead(id),
                 snapshot: progress.state == raft::ProgressState::Snapshot || self.is_witness(id),
+                lacks_keys: self.is_witness(id),
             })
             .collect();
         peers.sort_unstable_by_key(|progress| progress.peer);

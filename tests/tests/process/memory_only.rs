@@ -171,6 +171,17 @@ fn a_node_that_waits_for_its_keys_answers_through_the_leader() {
     }
     assert_eq!(other.info("persistence", "memory_only_keys"), "lost");
     assert!(ask(&mut other, "CLIENT TRACKING on").starts_with("LOADING"));
+    let remove = format!("RAFT.NODE REMOVE {}", (leader + 2) % 3 + 1);
+    let lost = format!("node {} has lost its keys", witness + 1);
+    until("the leader knows of the loss", || {
+        let verdict = ask(&mut client, &format!("{remove} DRYRUN"));
+        (verdict.contains(&lost) && verdict.contains("would be refused")).then_some(())
+    });
+    let refusal = ask(&mut client, &remove);
+    assert!(
+        refusal.contains("no majority of them has the keys"),
+        "{refusal}"
+    );
     assert_eq!(
         ask(&mut client, "CONFIG SET snapshot-max-bytes-per-second auto"),
         "OK"

@@ -31,6 +31,25 @@ fn kill_and_restart(world: &mut World, stores: &[u64]) {
     stores.iter().for_each(|it| world.restart(*it));
 }
 
+#[test]
+fn a_voter_stays_while_the_other_follower_waits_for_its_keys() {
+    let (mut world, [leader, witness, other]) = cache(Sabotage::None);
+    world.time_snapshots(3_000);
+    kill_and_restart(&mut world, &[witness]);
+    for _ in 0..20 {
+        world.run_ms(100);
+        world.change(leader, &[(MemberAction::Remove, other)]);
+    }
+    assert_eq!(world.voters(leader).len(), 3);
+    world.write(leader, 1, VALUE + 1);
+    world.wait_for_keys();
+    world.run_ms(200);
+    world.change(leader, &[(MemberAction::Remove, other)]);
+    world.run_until(1_000, "the removal", |world| {
+        world.voters(leader).len() == 2
+    });
+}
+
 fn stop_and_restart(world: &mut World, stores: &[u64]) {
     stores.iter().for_each(|it| world.stop(*it));
     world.run_until(5_000, "they have stopped", |world| {

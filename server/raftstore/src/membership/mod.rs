@@ -397,6 +397,17 @@ impl Peer {
                 left.len()
             ));
         }
+        let with_keys = left
+            .iter()
+            .filter(answers)
+            .filter(|id| !self.is_witness(**id));
+        if with_keys.count() < majority {
+            return Err(format!(
+                "{} voters would be left, and no majority of them has the keys: writes would stop. Wait until the restarted \
+                 nodes are ready before you remove one",
+                left.len()
+            ));
+        }
         Ok(())
     }
 

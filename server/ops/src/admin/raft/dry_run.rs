@@ -27,6 +27,8 @@ fn answering(shared: &Shared, status: &Status) -> Vec<StoreId> {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct QuorumCheck {
     voters: Vec<(StoreId, bool)>,
+    /// The voters that answer, but have lost their keys. They count as failed. Only the leader knows them.
+    without_keys: Vec<StoreId>,
 }
 
 impl QuorumCheck {
@@ -35,7 +37,10 @@ impl QuorumCheck {
         let status = shared.regions.root().status();
         let answering = answering(shared, &status);
         let voters = status.members.list.iter().filter(|member| member.voter);
+        let without_keys =
+            (status.peers.iter()).filter(|it| it.voter && it.active && it.lacks_keys);
         Self {
+            without_keys: without_keys.map(|it| it.store).collect(),
             voters: voters
                 .map(|member| (member.store, answering.contains(&member.store)))
                 .collect(),
@@ -46,6 +51,12 @@ impl QuorumCheck {
         let voters = self.voters.iter().filter(|(voter, _)| *voter != store);
         Self {
             voters: voters.copied().collect(),
+            without_keys: self
+                .without_keys
+                .iter()
+                .copied()
+                .filter(|it| *it != store)
+                .collect(),
         }
     }
 
@@ -59,18 +70,20 @@ impl QuorumCheck {
 
     /// Whether writes can go on.
     pub(super) fn goes_on(&self) -> bool {
-        self.answering() >= self.majority()
+        self.answering() >= self.majority() + self.without_keys.len()
     }
 
     fn text(&self) -> String {
         let (answering, majority) = (self.answering(), self.majority());
         let ids = list(self.voters.iter().map(|(store, _)| store));
-        let then = match answering.checked_sub(majority) {
+        let then = match answering.checked_sub(majority + self.without_keys.len()) {
             None => "writes stop".to_owned(),
             Some(spare) => format!("{spare} more may fail"),
         };
+        let lack = |store| format!("node {store} has lost its keys, ");
+        let without_keys: String = self.without_keys.iter().map(lack).collect();
         format!(
-            "{} voters (nodes {ids}), {answering} of them answer, a majority is {majority}: {then}",
+            "{} voters (nodes {ids}), {answering} of them answer, {without_keys}a majority is {majority}: {then}",
             self.voters.len()
         )
     }
@@ -213,6 +226,11 @@ pub(super) fn of_transfer(shared: &Shared, status: &Status, to: StoreId) -> Stri
     let verdict = match status.leader {
         None => "It would fail now: there is no leader.".to_owned(),
         Some(leader) if leader == to => format!("Node {to} is already the leader."),
+        Some(leader) if now.without_keys.contains(&to) => {
+            format!(
+                "It would fail: node {to} has lost its keys, and node {leader} stays the leader."
+            )
+        }
         Some(leader) if !answers => {
             format!("It would fail: node {to} does not answer, and node {leader} stays the leader.")
         }
@@ -233,6 +251,7 @@ mod tests {
             .map(|&(store, answers)| (StoreId(store), answers));
         QuorumCheck {
             voters: voters.collect(),
+            without_keys: Vec::new(),
         }
     }
 
