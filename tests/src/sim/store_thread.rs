@@ -159,13 +159,16 @@ impl World {
         is_early
     }
 
-    /// The commit reaches the disk, unless the disk hangs. It is reported `report_ns` later.
+    /// The commit reaches the disk, unless the disk hangs. It is reported `report_ns` later, unless the power fails with it.
     pub(super) fn on_write(&mut self, store: StoreId, report_ns: u64) {
         if self.hangs(store) {
             return self.schedule_own(store, HANG_POLL_NS, SimEvent::Write(report_ns));
         }
         self.node(store.get()).process().write();
-        self.schedule_own(store, report_ns, SimEvent::Written);
+        match self.nodes[&store].fuse.has_burnt() {
+            true => self.report_write(store),
+            false => self.schedule_own(store, report_ns, SimEvent::Written),
+        }
     }
 
     pub(super) fn report_write(&mut self, store: StoreId) {

@@ -315,7 +315,9 @@ impl Store {
             self.spawn_on_disk(async |store| {
                 store.scene.rest_ms(0..1).await;
                 store.node().process().write();
-                store.scene.rest_ms(0..1).await;
+                if !store.node().fuse.has_burnt() {
+                    store.scene.rest_ms(0..1).await;
+                }
                 store.with_process(StoreProcess::finish_write)?;
                 store.handle_output();
                 store.wake();
