@@ -7,7 +7,7 @@ use storage::engine::{Durability, Engine, WriteBatch};
 use storage::ids::{FIRST_REGION, LogIndex, Term};
 use storage::keys;
 
-use super::node::{Disk, Model, Node, log};
+use super::node::{Disk, Model, Node};
 
 #[test]
 fn everything_saved_is_there_after_a_power_cut() {
@@ -50,7 +50,11 @@ fn an_entry_is_readable_before_its_batch_is_written_and_without_the_engine() {
         .collect();
     store.append(&entries).unwrap();
     assert!(disk.stored_indexes().is_empty());
-    assert_eq!(log(&store).len(), 3);
+    let context = raft::GetEntriesContext::empty(false);
+    assert_eq!(
+        raft::Storage::entries(&store, 1, 4, None, context),
+        Ok(entries)
+    );
     super::node::flush(&mut store);
     assert_eq!(disk.stored_indexes(), [1, 2, 3]);
 }

@@ -222,14 +222,14 @@ fn an_installation_that_fails_anywhere_is_finished_at_the_next_start() {
         );
     }
     assert_eq!(
-        points, 4,
-        "three writes of the kv engine and one of the raft engine"
+        points, 5,
+        "three writes of the kv engine; the reset of the log, and the release of its old entries"
     );
 }
 
 #[test]
 fn a_resumed_installation_that_fails_is_finished_at_the_next_start() {
-    for failure in (0..3).map(Failure::Kv).chain([Failure::Raft(0)]) {
+    for failure in (0..2).map(Failure::Kv).chain([Failure::Raft(0)]) {
         let (cluster, mut node, mut ready) = before_installation();
         node.disk.kv.fail_after(1);
         node.save(&mut ready).unwrap_err();
