@@ -27,9 +27,9 @@
 //! [`PeerStorage::set_applied`] lets the cache drop it, [`PeerStorage::checkpointed`] says that its effect is in the kv engine, and
 //! [`PeerStorage::compact`] discards it.
 //!
-//! Once it is open, a `PeerStorage` does no I/O. It hands out a [`LogWrite`], a [`DiskTask`] or an [`InstallStep`], and is told of the result.
-//! Only the log writer commits a `LogWrite`. The functions that write the raft engine directly (`bootstrap`, `life`, `open`, `recover`)
-//! run while the Region has no Peer on this node.
+//! Once it is open, a `PeerStorage` does no I/O. It hands out a [`LogWrite`], a [`DiskTask`] or an [`InstallStep`], and is told of the
+//! result. Only the log writer commits a `LogWrite`. The functions that write the raft engine directly (`bootstrap`, `life`, `open`,
+//! `recover`) run while the Region has no Peer on this node.
 //!
 //! Errors: after [`crate::Error::Full`], the same write may be made again when there is room. Every other error is fatal to the node.
 

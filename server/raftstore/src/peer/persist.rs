@@ -176,7 +176,8 @@ impl Peer {
     }
 
     /// Whether Raft's election timer must stand still. While a vote waits for the disk, the election has not begun for the other voters.
-    /// And a single voter wins at once, which Raft allows only if its whole log is persisted. Nor can a Peer lead while it installs a snapshot.
+    /// And a single voter wins at once, which Raft allows only if its whole log is persisted. Nor can a Peer lead while it
+    /// installs a snapshot.
     pub(super) fn must_delay_campaign(&self) -> bool {
         let waits_for_log = !self.unpersisted.is_empty()
             && (self.unpersisted.any(|it| it.changes_vote) || self.is_alone());
