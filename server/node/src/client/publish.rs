@@ -101,9 +101,15 @@ impl PipelineRunner<'_> {
         self.show_requests(at..at + ids.len());
         let receivers = pubsub::publish(self.shared, &messages).await;
         let mut out = Writer::new(self.out, self.session.protocol);
-        for (id, receivers) in ids.iter().zip(receivers) {
+        for (nth, id) in ids.iter().enumerate() {
             let mark = out.mark();
-            out.integer(receivers as i64);
+            match &receivers {
+                Ok(receivers) => out.integer(receivers[nth] as i64),
+                Err(text) => {
+                    out.error(text);
+                    (self.shared.store.counters).add_error(Some(*id), false, out.since(mark));
+                }
+            }
             self.batch_stats.push(*id, out.since(mark).len());
         }
         let batch = self.batch_stats.stop_clock(BatchKind::Other);

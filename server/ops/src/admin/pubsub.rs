@@ -57,7 +57,9 @@ fn publish(space: Space, call: AdminCall) -> AdminFuture {
         };
         let receivers = match call.is_published {
             true => pubsub::receivers(&call.shared, &message).await,
-            false => pubsub::publish(&call.shared, &[message]).await[0],
+            false => pubsub::publish(&call.shared, &[message])
+                .await
+                .map_err(CommandError::reply)?[0],
         };
         answer::integer(&call, receivers)
     })

@@ -35,7 +35,7 @@
 //! | their node lags | get messages later, in order. They are disconnected if it needs a snapshot, or 64 MB of messages wait |
 //! | their node lags in a Region that ends, or keeps other Regions waiting for a minute | are disconnected |
 //! | a Region is placed | see [`super::feeds`] |
-//! | a node is removed | are disconnected on both sides: its clients may publish before it knows. New ones there are, too |
+//! | a node is removed | are disconnected there, new ones too. Its publishers get an error, even for a message that is under way |
 
 mod arrivals;
 mod liveness;
@@ -53,6 +53,7 @@ use base::notify::pubsub::{Broker, PubSubMessage, Space};
 use storage::ids::StoreId;
 
 use super::Shared;
+use crate::region::failure::{self, Failure};
 use crate::rpc::marks::Numbers;
 use crate::rpc::{Answer, NoAnswer, Rpc};
 use order::DeliveryCondition;
@@ -79,8 +80,12 @@ pub struct PubSub {
     last_start_is_open: AtomicBool,
 }
 
-/// Publishes messages in order, after the messages of earlier entries. Returns how many clients each reaches on all nodes.
-pub async fn publish(shared: &Arc<Shared>, messages: &[PubSubMessage<'_>]) -> Numbers {
+/// Publishes messages in order, after the messages of earlier entries. Returns how many clients each reaches on all nodes. Fails
+/// with the text of an error reply if this node was removed meanwhile: the members may have missed the messages, and nobody will tell them.
+pub async fn publish(
+    shared: &Arc<Shared>,
+    messages: &[PubSubMessage<'_>],
+) -> Result<Numbers, String> {
     let after = order::place(shared).await;
     let mut reached = Numbers::new();
     let mut since_pause = 0;
@@ -94,7 +99,10 @@ pub async fn publish(shared: &Arc<Shared>, messages: &[PubSubMessage<'_>]) -> Nu
         }
     }
     send(shared, messages, &after, &mut reached).await;
-    reached
+    match shared.store.transport().is_some() && shared.regions.was_removed() {
+        true => Err(failure::text(&Failure::Unknown)),
+        false => Ok(reached),
+    }
 }
 
 /// Publishes messages to the clients of the other nodes alone.
