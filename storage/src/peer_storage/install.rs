@@ -198,14 +198,15 @@ pub(super) fn delete_entries_after(
     }
 }
 
-/// The HardState after the installation: its commit index and term are at least the snapshot's. A new term clears the vote.
+/// The HardState after the installation: its term is at least the snapshot's, and a new term clears the vote. Its commit index is the
+/// snapshot's: the same Ready may commit later entries, but they are not in the log yet.
 pub(super) fn raised(hard_state: &HardState, file: &ReceivedSnapshot) -> HardState {
     let mut raised = hard_state.clone();
     if raised.term < file.term().get() {
         raised.term = file.term().get();
         raised.vote = 0;
     }
-    raised.commit = raised.commit.max(file.index().get());
+    raised.commit = file.index().get();
     raised
 }
 

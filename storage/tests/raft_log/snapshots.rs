@@ -264,8 +264,8 @@ fn a_full_disk_during_the_installation_can_be_waited_out() {
     );
 }
 
-#[test]
-fn a_full_disk_between_a_snapshot_and_the_entries_of_its_ready_can_be_waited_out() {
+/// Node 3 has a Ready with the snapshot, whose index is returned, and with committed entries after it.
+fn with_entries_after_snapshot() -> (Cluster, Node, raft::Ready, LogIndex) {
     let (cluster, mut node) = with_accepted_snapshot();
     let leader = &cluster.nodes[&1];
     let (store, index) = (leader.store(), leader.store().truncated_index());
@@ -276,11 +276,29 @@ fn a_full_disk_between_a_snapshot_and_the_entries_of_its_ready_can_be_waited_out
         term: leader.raw.raft.term,
         log_term: raft::Storage::term(store, index.get()).unwrap(),
         index: index.get(),
+        commit: store.last_index().get(),
         entries: super::node::entries(store, index.next()).into(),
         ..Message::default()
     };
     node.raw.step(append).unwrap();
-    let mut ready = node.raw.ready();
+    let ready = node.raw.ready();
+    assert!(ready.hs().unwrap().commit > index.get());
+    (cluster, node, ready, index)
+}
+
+#[test]
+fn a_crash_between_a_snapshot_and_the_entries_of_its_ready_leaves_a_log_that_opens() {
+    let (_, mut node, mut ready, index) = with_entries_after_snapshot();
+    node.disk.kv.fail_after(1);
+    node.save(&mut ready).unwrap_err();
+    let store = node.power_cut(None).open().unwrap();
+    assert_eq!((store.commit_index(), store.last_index()), (index, index));
+}
+
+#[test]
+fn a_full_disk_between_a_snapshot_and_the_entries_of_its_ready_can_be_waited_out() {
+    let (cluster, mut node, mut ready, index) = with_entries_after_snapshot();
+    let leader = &cluster.nodes[&1];
     node.disk.raft.fill_after(1);
     assert!(matches!(node.save(&mut ready), Err(storage::Error::Full)));
     assert_eq!(node.store().applied_index(), index);
