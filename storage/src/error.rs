@@ -1,5 +1,5 @@
 //! Errors of the layers below the commands. They never become a reply: each stops the process, except [`Error::Full`], which makes the node
-//! read-only until there is room, and [`Error::NoKeys`].
+//! read-only until there is room, [`Error::NoKeys`] and [`Error::Abandoned`].
 
 use std::io;
 
@@ -36,6 +36,9 @@ pub enum Error {
         "this node has lost its keys, and waits for a snapshot: try again, or ask another node"
     )]
     NoKeys,
+    /// A snapshot from memory cannot be completed. Nothing is damaged, and the next one may succeed.
+    #[error("{0}")]
+    Abandoned(&'static str),
     /// The directory belongs to another node or cluster.
     #[error("{0}")]
     Foreign(String),

@@ -182,12 +182,12 @@ pub(super) fn open_dataset(
         hash_seed: [0; 16],
     };
     let (obsolete, engines) = (obsolete.clone(), engines.clone());
-    Arc::new(move || {
+    Arc::new(move |values| {
         let options = DatasetOptions {
             hash_seed: identity::hash_seed_of(&engines, region)?,
             ..options.clone()
         };
-        let mut dataset = Dataset::open(region, Arc::clone(&engines.kv), options)?;
+        let mut dataset = Dataset::open_with(region, Arc::clone(&engines.kv), options, values)?;
         dataset.set_obsolete(obsolete.clone());
         Ok(dataset)
     })
@@ -199,7 +199,7 @@ pub(super) fn first_dataset(
     settings: &Settings,
     is_new: bool,
 ) -> storage::Result<Dataset> {
-    let mut dataset = open()?;
+    let mut dataset = open(None)?;
     dataset.agree_to_evict(settings.evict_stored_data);
     if (is_new && dataset.is_empty()) || cache::mark::is_set(&settings.dir) {
         dataset.presume_cache();

@@ -437,6 +437,10 @@ impl Machine {
     /// Updates the machine after a snapshot or a Reset has replaced the Region's memory. Call it under the lock.
     pub fn note_replaced(&self, dataset: &Dataset) -> storage::Result<()> {
         self.memory_only.note(dataset);
+        if dataset.omits_values() {
+            // The values came from memory. No fill may begin before the Peer has decided.
+            self.memory_only.allow_omitting(true);
+        }
         self.tracking.replaced();
         self.events.skip_to(dataset);
         self.kept_replies.begin_after(dataset);

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
-use keyspace::dataset::Dataset;
-use parking_lot::Mutex;
+use keyspace::dataset::{Capture, Checkpoint, Dataset, RECORD_FORMAT};
+use parking_lot::{Mutex, RwLock};
 use storage::ids::{LogIndex, Term};
 use storage::level::Level;
 use storage::proto::command::RaftCmdRequest;
+use storage::snapshot::{CHUNK_BYTES, SnapshotSource, ValueSource, ValueStep};
 
 use crate::{Machine, RequestKind};
 
@@ -67,6 +68,38 @@ pub struct MemoryOnly {
     may_omit: AtomicBool,
     guards: AtomicUsize,
     awaited_index: AtomicU64,
+    snapshot: Mutex<SnapshotOrder>,
+}
+
+/// How the Peer gets a snapshot from memory from the apply worker.
+#[derive(Default)]
+enum SnapshotOrder {
+    #[default]
+    None,
+    /// The Peer wants one from this index on.
+    Wanted(LogIndex),
+    /// The worker has begun one.
+    Ready(Box<SnapshotSource>),
+}
+
+/// A capture, with the memory that it reads.
+struct CapturedValues {
+    dataset: Arc<RwLock<Dataset>>,
+    capture: Capture,
+}
+
+impl ValueSource for CapturedValues {
+    fn read(&self) -> storage::Result<ValueStep> {
+        self.dataset.read().read_capture(&self.capture)
+    }
+
+    fn percent(&self) -> u8 {
+        self.capture.percent()
+    }
+
+    fn is_congested(&self) -> bool {
+        self.capture.is_congested()
+    }
 }
 
 /// Makes a replica write all keys to disk, and keep them there until this is dropped.
@@ -114,6 +147,29 @@ impl MemoryOnly {
     /// Notes that a snapshot needs a checkpoint that reaches `index`.
     pub fn await_checkpoint(&self, index: LogIndex) {
         self.awaited_index.store(index.get(), SeqCst);
+    }
+
+    /// Passes the snapshot from memory that the apply worker has begun, if any, to `use_it`. That returns the index from which on the Peer
+    /// wants a further one. Returns true if the worker has to be woken for it.
+    pub fn order_snapshot(
+        &self,
+        use_it: impl FnOnce(Option<SnapshotSource>) -> Option<LogIndex>,
+    ) -> bool {
+        let mut order = self.snapshot.lock();
+        let (source, was_wanted) = match std::mem::take(&mut *order) {
+            SnapshotOrder::Ready(source) => (Some(*source), false),
+            other => (None, matches!(other, SnapshotOrder::Wanted(_))),
+        };
+        let wanted = use_it(source);
+        *order = wanted.map_or(SnapshotOrder::None, SnapshotOrder::Wanted);
+        wanted.is_some() && !was_wanted
+    }
+
+    /// Whether the Peer wants a snapshot from memory that could begin now.
+    fn is_snapshot_due(&self, dataset: &Dataset) -> bool {
+        let applied = LogIndex(dataset.apply_state().applied_index);
+        dataset.may_capture()
+            && matches!(*self.snapshot.lock(), SnapshotOrder::Wanted(least) if least <= applied)
     }
 
     pub(crate) fn note(&self, dataset: &Dataset) {
@@ -171,6 +227,25 @@ impl Machine {
         let unsaved = dataset.checkpoint_index().next().get()..=dataset.apply_state().applied_index;
         dataset.awaits_checkpoint(limit_bytes)
             || unsaved.contains(&self.memory_only.awaited_index.load(SeqCst))
+            || self.memory_only.is_snapshot_due(dataset)
+    }
+
+    /// [`Dataset::freeze`], which also begins the snapshot from memory that the Peer wants. `limit_bytes` is the size of the write set at
+    /// which a checkpoint is due.
+    pub fn freeze(&self, dataset: &mut Dataset, limit_bytes: usize) -> Option<Checkpoint> {
+        let checkpoint = dataset.freeze();
+        if self.memory_only.is_snapshot_due(dataset)
+            && let Some(capture) = dataset.capture(CHUNK_BYTES.min(limit_bytes / 4))
+        {
+            let values = Arc::new(CapturedValues {
+                dataset: Arc::clone(&self.dataset),
+                capture,
+            });
+            let (state, region) = (dataset.apply_state().clone(), dataset.region());
+            let source = SnapshotSource::from_memory(values, state, region, RECORD_FORMAT);
+            *self.memory_only.snapshot.lock() = SnapshotOrder::Ready(Box::new(source));
+        }
+        checkpoint
     }
 
     /// Passes over a stub, or over an entry that a witness cannot execute. It executes only the parts that a Reset keeps.

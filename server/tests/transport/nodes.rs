@@ -71,6 +71,10 @@ impl Recorder {
 }
 
 impl Handler for Recorder {
+    fn value_sink(&self) -> Box<dyn storage::snapshot::ValueSink> {
+        Box::<keyspace::dataset::ReceivedValues>::default()
+    }
+
     fn raft(&self, message: RaftMessage) {
         self.raft.lock().push(message);
     }

@@ -127,7 +127,7 @@ use smallvec::SmallVec;
 use storage::ids::{RegionId, StoreId};
 use storage::peer_storage::LargeEntry;
 use storage::proto::command::{RaftMessage, Request, SnapshotArrival};
-use storage::snapshot::{ReceivedSnapshot, SnapshotSource};
+use storage::snapshot::{ReceivedSnapshot, SnapshotSource, ValueSink};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
@@ -200,6 +200,8 @@ pub trait Handler: Send + Sync + 'static {
     fn forwarded(&self, request: Request, room: LinkRoom, reply: ForwardReply);
     /// A snapshot has arrived, verified and durable; step its MsgSnapshot.
     fn snapshot_received(&self, message: RaftMessage, file: ReceivedSnapshot);
+    /// Creates the receiver of the values that an arriving snapshot may have from its sender's memory.
+    fn value_sink(&self) -> Box<dyn ValueSink>;
     /// A snapshot transfer has ended. If `ok`, the snapshot is verified and durable at the receiver. Otherwise it did not arrive.
     fn snapshot_sent(&self, region: RegionId, to: StoreId, ok: bool);
     /// For how long writes have waited for disks or the network so far. Time in which several waited counts once.

@@ -65,6 +65,11 @@ impl SnapshotPace {
         self.state.lock().limit = limit;
     }
 
+    /// Whether the operator has set a rate.
+    pub(crate) fn has_limit(&self) -> bool {
+        self.state.lock().limit.is_some()
+    }
+
     /// Does work for a snapshot, whose CPU time must not count as load.
     pub(crate) fn work<T>(&self, work: impl FnOnce() -> T) -> T {
         let before = thread_cpu();

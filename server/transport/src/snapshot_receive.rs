@@ -10,7 +10,6 @@
 //! | this node stops or crashes | is removed, at the latest by the next start |
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
@@ -136,7 +135,7 @@ impl TransferGuard {
                 info!("receiving a snapshot{of} from node {peer}");
                 other.insert(IncomingTransfer {
                     id,
-                    file: FileWorker::start(&context.snapshot_dir, &message)?,
+                    file: FileWorker::start(context, &message)?,
                     message,
                     connection: 0,
                     is_linked: true,
@@ -390,7 +389,7 @@ fn chunk(mut payload: Bytes) -> Result<SnapshotChunk, FrameError> {
     })
 }
 
-/// The thread that writes the file. When this is dropped early, it ends and removes what it wrote.
+/// The thread that writes the file, and builds the values of a snapshot from memory. When this is dropped early, it ends and removes what it wrote.
 struct FileWorker {
     chunks: mpsc::Sender<SnapshotChunk>,
     /// A chunk for which there was no room.
@@ -401,7 +400,7 @@ struct FileWorker {
 }
 
 impl FileWorker {
-    fn start(dir: &Path, message: &RaftMessage) -> Result<Self, LinkError> {
+    fn start(context: &TransportContext, message: &RaftMessage) -> Result<Self, LinkError> {
         let metadata = metadata(message)
             .ok_or_else(|| LinkError::Snapshot("the message describes no snapshot".to_owned()))?;
         let (region, index, term) = (
@@ -409,14 +408,14 @@ impl FileWorker {
             LogIndex(metadata.index),
             Term(metadata.term),
         );
-        let dir = dir.to_owned();
+        let (dir, sink) = (context.snapshot_dir.clone(), context.handler.value_sink());
         let (chunks, taken) = mpsc::channel(WAITING_CHUNKS);
         let (sender, outcome) = oneshot::channel();
         let wake = Arc::new(Notify::new());
         let worker_wake = Arc::clone(&wake);
         tokio::task::spawn_blocking(move || {
             let result = SnapshotReceiver::create(&dir, region, index, term)
-                .and_then(|receiver| write(receiver, taken, &worker_wake));
+                .and_then(|receiver| write(receiver.with_sink(sink), taken, &worker_wake));
             // If the transfer was dropped meanwhile, the sender gets no acknowledgement and sends again.
             let _ = sender.send(result);
             worker_wake.notify_one();

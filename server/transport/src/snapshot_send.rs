@@ -1,7 +1,8 @@
 //! Snapshots, the sending side: a connection for each, paced, and acknowledged at the end.
 //!
 //! A receiver answers the start of a stream with the chunk that it lacks. After a broken link the sender dials again and goes on from
-//! there. A receiver of an older version gives no such answer, so a broken link ends its transfer.
+//! there. A receiver of an older version gives no such answer, so a broken link ends its transfer. It also ends a snapshot from
+//! memory, if a chunk was lost.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -16,7 +17,7 @@ use storage::proto::command::RaftMessage;
 use storage::snapshot::{SnapshotChunk, SnapshotSource};
 use thiserror::Error;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Duration, Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
 use crate::auth::LinkPurpose;
@@ -31,6 +32,9 @@ const READ_AHEAD_CHUNKS: usize = 8;
 
 /// Another chunk is taken while fewer bytes than this are unwritten. That is enough that the socket never waits for the disk.
 const BACKLOG_BYTES: usize = 256 * 1024;
+
+/// How often a snapshot from memory checks whether its checkpoint is durable.
+const CHECKPOINT_POLL: Duration = Duration::from_millis(10);
 
 /// Attempts to dial again in each `backoff_longest`.
 const REDIALS: u32 = 4;
@@ -93,13 +97,22 @@ enum SendError {
     #[error("{0}")]
     Link(#[from] LinkError),
     #[error("cannot read it: {0}")]
-    Source(#[from] storage::Error),
+    Source(storage::Error),
     #[error("the receiver could not accept it: {0}")]
     Refused(String),
     #[error("its Raft message has {0} bytes, which exceeds the frame limit")]
     TooLarge(usize),
     #[error("{0}")]
     Stopped(&'static str),
+}
+
+impl From<storage::Error> for SendError {
+    fn from(error: storage::Error) -> Self {
+        match error {
+            storage::Error::Abandoned(why) => Self::Stopped(why),
+            error => Self::Source(error),
+        }
+    }
 }
 
 /// Begins to send a snapshot, and reports its end to the handler. If a snapshot of the same Region is already under way to that node, no
@@ -119,6 +132,7 @@ pub(crate) fn start(
         context: Arc::clone(context),
         remote,
         message,
+        is_from_memory: source.values().is_some(),
         source: Arc::new(Mutex::new(source)),
         connection: None,
         resumed_at: None,
@@ -134,6 +148,7 @@ struct OutgoingTransfer {
     message: RaftMessage,
     /// Locked by the thread that reads it.
     source: Arc<Mutex<SnapshotSource>>,
+    is_from_memory: bool,
     connection: Option<Connection>,
     /// The chunk that the receiver asked for last. `None` until it asks, which an older version never does.
     resumed_at: Option<u64>,
@@ -220,9 +235,15 @@ impl OutgoingTransfer {
         // The first connection does not wait for an answer, which an older receiver never gives.
         let mut chunks = self.resumed_at.is_none().then(|| read_from(0));
         let (region, mut turn) = (RegionId(self.message.region_id), None);
+        // The automatic rate protects the clients' disk. A snapshot from memory must be quick instead, because its backlog grows meanwhile.
+        let is_paced = !self.is_from_memory || context.pace.has_limit();
+        let pace = |bytes, now| match is_paced {
+            true => (context.pace).reserve(bytes, now, || context.handler.writing_ns()),
+            false => now,
+        };
         loop {
             let due = match &mut chunks {
-                Some(chunks) => push_due(&context, &remote, region, connection, chunks, &mut turn)?,
+                Some(chunks) => push_due(&pace, &remote, region, connection, chunks, &mut turn)?,
                 None => None,
             };
             let step = tokio::select! {
@@ -246,9 +267,9 @@ impl OutgoingTransfer {
     }
 }
 
-/// Hands chunks to the connection while it has room and their turn has come. Returns when the next waiting chunk is due.
+/// Hands chunks to the connection while it has room and their turn, which `pace` gives, has come. Returns when the next waiting chunk is due.
 fn push_due(
-    context: &TransportContext,
+    pace: &impl Fn(usize, Instant) -> Instant,
     remote: &RemoteNode,
     region: RegionId,
     connection: &mut Connection,
@@ -261,9 +282,8 @@ fn push_due(
             && connection.out.remaining() < BACKLOG_BYTES
             && let Ok(chunk) = chunks.try_recv()
         {
-            let (chunk, writing_ns) = (chunk?, || context.handler.writing_ns());
-            let at = context.pace.reserve(chunk.bytes.len(), now, writing_ns);
-            *turn = Some((at, chunk));
+            let chunk = chunk?;
+            *turn = Some((pace(chunk.bytes.len(), now), chunk));
         }
         let Some((_, chunk)) = turn.take_if(|(at, _)| *at <= now) else {
             return Ok(turn.as_ref().map(|(at, _)| *at));
@@ -309,18 +329,26 @@ fn read_ahead(
         if sender.is_closed() {
             return;
         }
-        source.rewind(first);
+        let send = |chunk| {
+            let _ = sender.blocking_send(chunk);
+            wake.notify_one();
+        };
+        if let Err(error) = source.rewind(first) {
+            return send(Err(error));
+        }
         while !sender.is_closed()
             && let Some(chunk) = context.pace.work(|| source.next_chunk()).transpose()
         {
-            if chunk.as_ref().is_ok_and(|chunk| chunk.sequence < first) {
-                continue;
-            }
-            let failed = chunk.is_err();
-            let _ = sender.blocking_send(chunk);
-            wake.notify_one();
-            if failed {
-                return;
+            match chunk {
+                Err(error) => return send(Err(error)),
+                Ok(chunk) if chunk.sequence < first => {}
+                Ok(chunk) => {
+                    let is_waiting = chunk.bytes.is_empty();
+                    send(Ok(chunk));
+                    if is_waiting {
+                        std::thread::sleep(CHECKPOINT_POLL);
+                    }
+                }
             }
         }
     });

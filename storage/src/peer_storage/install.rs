@@ -31,7 +31,7 @@ use super::{PeerStorage, local_state_of};
 use crate::engine::{Durability, Engine, Scan, WriteBatch};
 use crate::ids::{LogIndex, RegionId};
 use crate::proto::store::{PeerState, RaftLocalState, Region, RegionLocalState};
-use crate::snapshot::{ReceivedSnapshot, RecordFilter, RecordFormat, SnapshotRecords};
+use crate::snapshot::{ReceivedSnapshot, RecordFilter, RecordFormat, SnapshotRecords, ValueSink};
 use crate::{Error, Result, keys};
 
 /// How far an installation has come.
@@ -65,6 +65,11 @@ impl InstallStep {
     /// Whether this step replaces the records. The Region's memory must be opened again afterwards.
     pub fn is_last(&self) -> bool {
         self.is_last
+    }
+
+    /// After the last step of a snapshot from memory: the values with which the Region's memory must be opened.
+    pub fn take_values(&self) -> Option<Box<dyn ValueSink>> {
+        self.install.file.take_values()
     }
 
     /// Writes to the kv engine, which may take minutes.
@@ -179,7 +184,7 @@ impl PeerStorage {
         (self.last_index, self.last_term) = (index, term);
         self.cache.clear();
         self.terms = LogTerms::ending_at(index, term);
-        self.stubs = Stubs::after(index, file.apply_state().is_partial);
+        self.stubs = Stubs::after(index, !file.has_keys());
         self.sizes = LogSizes::after(index);
         self.staged.truncated = Some(index);
         index

@@ -6,6 +6,9 @@
 //!
 //! While a follower receives a snapshot, the caller does not compact the log beyond the snapshot's index, within reason. Otherwise the
 //! follower would need another snapshot.
+//!
+//! With `memory-only`, the owner supplies the snapshots for witnesses ([`PeerStorage::offer_from_memory`]). Any other member first gets the
+//! partial checkpoint, which makes it a witness. So it never has its old keys and the new ones in memory at once.
 
 use std::sync::Arc;
 
@@ -29,6 +32,10 @@ pub(super) struct SnapshotSlot {
     /// The least index at which a full checkpoint would have satisfied raft.
     awaited: Option<LogIndex>,
     source: Option<SnapshotSource>,
+    /// Whether keys are sent from memory.
+    sends_from_memory: bool,
+    /// The snapshot for the next witness.
+    from_memory: Option<SnapshotSource>,
 }
 
 /// Takes a snapshot; may run on any thread.
@@ -76,7 +83,7 @@ impl PeerStorage {
     /// Releases the snapshot, and voids the result of a running task, because the records are about to be replaced.
     pub(super) fn cancel_snapshot(&mut self) {
         let slot = self.snapshots.get_mut();
-        (slot.source, slot.is_cancelled) = (None, slot.under_way);
+        (slot.source, slot.from_memory, slot.is_cancelled) = (None, None, slot.under_way);
     }
 
     /// The snapshot whose metadata raft was given, positioned at its first chunk.
@@ -86,6 +93,30 @@ impl PeerStorage {
             .source
             .clone()
             .filter(|source| source.index() == index)
+    }
+
+    /// Sets whether witnesses get their keys from memory. Otherwise all snapshots are full checkpoints, unless this replica lacks its keys.
+    pub fn send_from_memory(&mut self, is_on: bool) {
+        self.snapshots.get_mut().sends_from_memory = is_on;
+    }
+
+    /// Keeps `source`, or else the one offered before, if it serves a witness that needs a snapshot from `request_index` on. Returns the
+    /// least index of such a snapshot as an error, if there is none.
+    pub fn offer_from_memory(
+        &mut self,
+        source: Option<SnapshotSource>,
+        request_index: LogIndex,
+    ) -> Result<LogIndex, LogIndex> {
+        let least = self.least_snapshot_index(request_index);
+        let kept = &mut self.snapshots.get_mut().from_memory;
+        *kept = source.or(kept.take()).filter(|it| it.index() >= least);
+        kept.as_ref().map(SnapshotSource::index).ok_or(least)
+    }
+
+    /// Takes the offered snapshot from memory, if it has this index. Without an index, it takes any.
+    pub fn take_from_memory(&mut self, index: Option<LogIndex>) -> Option<SnapshotSource> {
+        let kept = &mut self.snapshots.get_mut().from_memory;
+        kept.take_if(|it| index.is_none_or(|index| it.index() == index))
     }
 
     /// The index of the snapshot that is being handed out.
@@ -112,6 +143,12 @@ impl PeerStorage {
         self.received.as_ref()
     }
 
+    /// Removes the file of [`Self::receive`], because raft has ignored it. A snapshot from memory would otherwise keep all its values.
+    pub fn discard_received(&mut self) {
+        let unused = self.received.take();
+        self.useless_files.extend(unused);
+    }
+
     /// The file that the next Ready's snapshot is installed from. Call before raft steps the MsgSnapshot. An earlier file
     /// that raft did not want is removed.
     pub fn receive(&mut self, file: ReceivedSnapshot) {
@@ -123,18 +160,28 @@ impl PeerStorage {
         self.received = Some(file);
     }
 
-    /// The metadata of a snapshot that raft may send now. If there is no such snapshot, records that raft wants one.
-    pub(super) fn serve_snapshot(&self, request_index: LogIndex) -> Option<SnapshotMetadata> {
-        // Raft refuses a snapshot at index 0, and one before the available log could not be followed by entries.
-        let least = request_index
+    /// Raft refuses a snapshot at index 0, and one before the available log could not be followed by entries.
+    fn least_snapshot_index(&self, request_index: LogIndex) -> LogIndex {
+        request_index
             .max(LogIndex(self.first_available().get() - 1))
             .max(self.configured_index)
-            .max(LogIndex(1));
+            .max(LogIndex(1))
+    }
+
+    /// The metadata of a snapshot that raft may send now. If there is no such snapshot, records that raft wants one. `request_index` is 0
+    /// unless the receiver is a witness.
+    pub(super) fn serve_snapshot(&self, request_index: LogIndex) -> Option<SnapshotMetadata> {
+        let least = self.least_snapshot_index(request_index);
         let mut slot = self.snapshots.lock();
+        if slot.sends_from_memory && request_index.get() > 0 {
+            let offered = slot.from_memory.as_ref().filter(|it| it.index() >= least);
+            return offered.map(SnapshotSource::metadata);
+        }
+        let may_be_partial = self.lacks_keys() || slot.sends_from_memory;
         let served = slot
             .source
             .as_ref()
-            .filter(|source| source.index() >= least && (self.lacks_keys() || !source.is_partial()))
+            .filter(|source| source.index() >= least && (may_be_partial || !source.is_partial()))
             .map(SnapshotSource::metadata);
         if served.is_none() {
             slot.wanted = true;

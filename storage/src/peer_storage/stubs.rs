@@ -79,7 +79,7 @@ impl PeerStorage {
         self.lacks_keys() && self.stubs.reset.is_none()
     }
 
-    /// Whether it is a witness, or has yet to execute its Reset. Only such a leader sends stubs and partial snapshots.
+    /// Whether it is a witness, or has yet to execute its Reset. Only such a leader sends stubs.
     #[inline]
     pub fn lacks_keys(&self) -> bool {
         self.stubs.unknown.is_some()
@@ -99,14 +99,19 @@ impl PeerStorage {
         }
     }
 
+    /// Whether the cache may keep all applied entries after `index`.
+    pub fn fits_in_cache(&self, index: LogIndex) -> bool {
+        let lag_bytes = self
+            .log_offset(self.applied_index)
+            .saturating_sub(self.log_offset(index));
+        let lag_entries = self.applied_index.get().saturating_sub(index.get());
+        lag_bytes + lag_entries * size_of::<Entry>() as u64 <= self.most_cached_bytes()
+    }
+
     /// Stores stubs from now on, and keeps the data after `needed_after` in memory. If that is too much, it stores whole entries instead: a
     /// member that stalls for a moment should not need a snapshot.
     pub fn omit_data(&mut self, needed_after: LogIndex) -> Result<()> {
-        let lag_bytes = self
-            .log_offset(self.applied_index)
-            .saturating_sub(self.log_offset(needed_after));
-        let lag_entries = self.applied_index.get().saturating_sub(needed_after.get());
-        if lag_bytes + lag_entries * size_of::<Entry>() as u64 > self.most_cached_bytes() {
+        if !self.fits_in_cache(needed_after) {
             return self.store_data();
         }
         self.stubs

@@ -10,6 +10,7 @@ use prost::Message;
 use raft::eraftpb;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::values::{FilledSink, ValueSink};
 use super::{FORMAT, MAGIC, MAX_HEADER_BYTES};
 use crate::engine::MAX_KEY_BYTES;
 use crate::ids::{LogIndex, RegionId, SLOT_COUNT, Term};
@@ -26,6 +27,8 @@ pub struct ReceivedSnapshot {
     /// Tells this file from a later copy of the same snapshot, which gets the same name.
     inode: u64,
     header: SnapshotHeader,
+    /// In a snapshot from memory: the values that the file omits.
+    pub(super) values: Option<FilledSink>,
 }
 
 impl ReceivedSnapshot {
@@ -38,6 +41,7 @@ impl ReceivedSnapshot {
             path: path.to_owned(),
             inode: fs::metadata(path)?.ino(),
             header,
+            values: None,
         })
     }
 
@@ -71,6 +75,16 @@ impl ReceivedSnapshot {
     /// RaftApplyState of the records.
     pub fn apply_state(&self) -> RaftApplyState {
         self.header.apply_state.clone().unwrap_or_default()
+    }
+
+    /// Whether its installation gives a replica all keys. Otherwise the replica becomes a witness.
+    pub fn has_keys(&self) -> bool {
+        self.values.is_some() || !self.apply_state().is_partial
+    }
+
+    /// Takes the values of a snapshot from memory.
+    pub(crate) fn take_values(&self) -> Option<Box<dyn ValueSink>> {
+        self.values.as_ref()?.take()
     }
 
     /// The last index whose effect is in the snapshot.

@@ -17,12 +17,17 @@
 //! after gigabytes. The sender is a [`SnapshotSource`], the receiver a [`SnapshotReceiver`]. After a broken link, the source goes back to
 //! the chunk that the receiver lacks. The received file is verified from beginning to end and fsynced before it becomes a
 //! [`ReceivedSnapshot`].
+//!
+//! With `memory-only`, a checkpoint is partial, and a *snapshot from memory* sends the omitted values before the stream above: `TKVKEYS` and
+//! a format byte; then batches, each with its length:u64; then the length 0. The batches go to a [`ValueSink`], and never to the file. After a
+//! crash the file is therefore an ordinary partial snapshot. A transfer from memory cannot resume, because its values are read only once.
 
 mod file;
 mod format;
 mod progress;
 mod receiver;
 mod source;
+mod values;
 
 use bytes::Bytes;
 
@@ -31,10 +36,11 @@ pub use format::{RecordFilter, RecordFormat};
 pub use progress::ScanProgress;
 pub use receiver::SnapshotReceiver;
 pub use source::SnapshotSource;
+pub use values::{ValueSink, ValueSource, ValueStep};
 
 pub(crate) use file::ranges;
 
-/// Size of a chunk, except for the last one.
+/// The largest size of a chunk.
 pub const CHUNK_BYTES: usize = 128 * 1024;
 
 /// The newest format of snapshots that this version reads, and the one that it writes.
@@ -52,7 +58,7 @@ pub struct SnapshotChunk {
     pub sequence: u64,
     /// CRC-32 of `bytes`.
     pub crc32: u32,
-    /// The next bytes of the stream.
+    /// The next bytes of the stream. Empty while the sender waits for its checkpoint.
     pub bytes: Bytes,
     /// Whether this is the last chunk.
     pub last: bool,

@@ -1,10 +1,13 @@
-//! The receiver's side: writes chunks into a file.
+//! The receiver's side: writes chunks into a file, and passes the values of a snapshot from memory to a sink.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use bytes::Buf as _;
+
 use super::file::{PARTIAL, ReceivedSnapshot};
+use super::values::{self, FilledSink, ValueReceiver, ValueSink};
 use super::{SnapshotChunk, TRAILER_BYTES};
 use crate::ids::{LogIndex, RegionId, Term};
 use crate::paced::PacedFile;
@@ -23,6 +26,9 @@ pub struct SnapshotReceiver {
     next_sequence: u64,
     bytes: u64,
     last_seen: bool,
+    /// The sink, until the stream turns out to have values.
+    sink: Option<Box<dyn ValueSink>>,
+    values: Option<ValueReceiver>,
 }
 
 impl SnapshotReceiver {
@@ -41,7 +47,15 @@ impl SnapshotReceiver {
             next_sequence: 0,
             bytes: 0,
             last_seen: false,
+            sink: None,
+            values: None,
         })
+    }
+
+    /// Also accepts a snapshot from memory, whose values go to `sink`.
+    pub fn with_sink(mut self, sink: Box<dyn ValueSink>) -> Self {
+        self.sink = Some(sink);
+        self
     }
 
     /// Bytes received so far.
@@ -60,10 +74,21 @@ impl SnapshotReceiver {
         if crc32fast::hash(&chunk.bytes) != chunk.crc32 {
             return Err(self.corrupt(format!("the checksum of chunk {} is wrong", chunk.sequence)));
         }
+        let mut bytes = chunk.bytes.clone();
+        if chunk.sequence == 0
+            && bytes.starts_with(&values::MAGIC)
+            && let Some(sink) = self.sink.take()
+        {
+            self.values = Some(ValueReceiver::new(sink));
+            bytes.advance(values::MAGIC.len());
+        }
+        if let Some(values) = &mut self.values {
+            bytes = values.accept(bytes)?;
+        }
         let Some(file) = &mut self.file else {
             return Err(self.corrupt("it is finished".to_owned()));
         };
-        file.write_all(&chunk.bytes).map_err(Error::full_or_io)?;
+        file.write_all(&bytes).map_err(Error::full_or_io)?;
         self.next_sequence += 1;
         self.bytes += chunk.bytes.len() as u64;
         self.last_seen = chunk.last;
@@ -78,7 +103,9 @@ impl SnapshotReceiver {
         if let Some(file) = self.file.take() {
             file.finish().map_err(Error::full_or_io)?;
         }
-        let received = ReceivedSnapshot::open(&self.partial)?;
+        let mut received = ReceivedSnapshot::open(&self.partial)?;
+        // The file begins after the last value, so a whole file means that all values have arrived.
+        received.values = self.values.take().map(|it| FilledSink::new(it.sink));
         if (received.index(), received.term()) != (self.index, self.term) {
             return Err(self.corrupt(format!(
                 "it is of index {}, term {}",

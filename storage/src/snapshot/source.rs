@@ -1,4 +1,4 @@
-//! The sender's side: chunks read from a view.
+//! The sender's side: chunks read from a view, and before that from memory.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use prost::Message;
 use raft::eraftpb;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::values::{self, ValueSource, ValueStep};
 use super::{CHUNK_BYTES, FORMAT, MAGIC, RecordFormat, ScanProgress, SnapshotChunk};
 use crate::engine::Reader;
 use crate::ids::{LogIndex, RegionId, Term};
@@ -21,14 +22,16 @@ const CHUNKS_PER_BOOKMARK: u64 = 64;
 const MAX_BOOKMARKS: usize = 8;
 
 /// A snapshot that can be sent, any number of times: a clone shares the view and has its own position in the stream.
-/// As long as one exists, the engine keeps the files that the view needs.
+/// As long as one exists, the engine keeps the files that the view needs. A snapshot [from memory](Self::from_memory) can be sent only once.
 #[derive(Clone)]
 pub struct SnapshotSource {
-    view: Arc<dyn Reader>,
+    /// In a snapshot from memory, this and `header` and `ranges` are empty until all values are read.
+    view: Option<Arc<dyn Reader>>,
     header: Arc<SnapshotHeader>,
     apply_state: Arc<RaftApplyState>,
     ranges: [(Bytes, Bytes); 2],
     format: RecordFormat,
+    values: Option<Arc<dyn ValueSource>>,
     position: SourcePosition,
     /// Earlier positions, ascending.
     bookmarks: VecDeque<SourcePosition>,
@@ -46,6 +49,7 @@ struct SourcePosition {
 
 #[derive(Clone)]
 enum SourceStage {
+    Values(RegionId),
     Head,
     /// The next record is the first at or after `from` in the range with this number.
     Records {
@@ -59,6 +63,40 @@ enum SourceStage {
 impl SnapshotSource {
     /// The Region's state in `view`, which is a view of the kv engine. Fails unless the Region's state is Normal.
     pub fn new(view: Arc<dyn Reader>, region: RegionId, format: RecordFormat) -> Result<Self> {
+        let mut source = Self::of_view(view, region, format)?;
+        if source.is_partial() {
+            // Some of the keys are of no use to anybody.
+            let [_, (start, end)] = &mut source.ranges;
+            start.clone_from(end);
+        }
+        Ok(source)
+    }
+
+    /// The Region's state as of `apply_state`: `values`, and then the partial checkpoint that they end with.
+    pub fn from_memory(
+        values: Arc<dyn ValueSource>,
+        apply_state: RaftApplyState,
+        region: RegionId,
+        format: RecordFormat,
+    ) -> Self {
+        let position = SourcePosition {
+            stage: SourceStage::Values(region),
+            buffer: BytesMut::from(&values::MAGIC[..]),
+            ..SourcePosition::start()
+        };
+        Self {
+            view: None,
+            header: Arc::default(),
+            apply_state: Arc::new(apply_state),
+            ranges: Default::default(),
+            format,
+            values: Some(values),
+            position,
+            bookmarks: VecDeque::new(),
+        }
+    }
+
+    fn of_view(view: Arc<dyn Reader>, region: RegionId, format: RecordFormat) -> Result<Self> {
         let state = view.get(&keys::region_state(region))?.ok_or_else(|| {
             Error::corrupt(
                 "RegionLocalState",
@@ -79,23 +117,19 @@ impl SnapshotSource {
         let apply_state = RaftApplyState::decode(apply_state)
             .map_err(|error| Error::corrupt("RaftApplyState", error.to_string()))?;
         let descriptor = state.region.clone().unwrap_or_default();
-        let mut ranges = super::file::ranges(&descriptor)?;
-        if apply_state.is_partial {
-            // Some of the keys are of no use to anybody.
-            let [_, (start, end)] = &mut ranges;
-            start.clone_from(end);
-        }
+        let ranges = super::file::ranges(&descriptor)?;
         let header = SnapshotHeader {
             format: FORMAT,
             region: state.region,
             apply_state: Some(apply_state.clone()),
         };
         Ok(Self {
-            view,
+            view: Some(view),
             header: Arc::new(header),
             apply_state: Arc::new(apply_state),
             ranges,
             format,
+            values: None,
             position: SourcePosition::start(),
             bookmarks: VecDeque::new(),
         })
@@ -113,7 +147,12 @@ impl SnapshotSource {
 
     /// Whether it has no keys, so that its receiver becomes a witness.
     pub fn is_partial(&self) -> bool {
-        self.apply_state.is_partial
+        self.apply_state.is_partial && self.values.is_none()
+    }
+
+    /// The values of a snapshot from memory.
+    pub fn values(&self) -> Option<&Arc<dyn ValueSource>> {
+        self.values.as_ref()
     }
 
     /// The snapshot's metadata for raft.
@@ -138,18 +177,25 @@ impl SnapshotSource {
             .iter()
             .map(move |(start, end)| (start.max(&key).clone(), end));
         rest.filter(|(start, end)| start < *end)
-            .flat_map(|(start, end)| self.view.scan(&start, end))
+            .filter_map(|(start, end)| Some(self.view.as_ref()?.scan(&start, end)))
+            .flatten()
     }
 
-    /// Goes back to the chunk with this `sequence`, or to one before it. The chunks come again exactly as they were.
-    pub fn rewind(&mut self, sequence: u64) {
-        if sequence < self.position.sequence {
-            self.bookmarks.retain(|mark| mark.sequence <= sequence);
-            self.position = self
-                .bookmarks
-                .pop_back()
-                .unwrap_or_else(SourcePosition::start);
+    /// Goes back to the chunk with this `sequence`, or to one before it. The chunks come again exactly as they were. Fails with
+    /// [`Error::Abandoned`] for a snapshot from memory.
+    pub fn rewind(&mut self, sequence: u64) -> Result<()> {
+        if sequence >= self.position.sequence {
+            return Ok(());
         }
+        if self.values.is_some() {
+            return Err(Error::Abandoned("its connection broke"));
+        }
+        self.bookmarks.retain(|mark| mark.sequence <= sequence);
+        self.position = self
+            .bookmarks
+            .pop_back()
+            .unwrap_or_else(SourcePosition::start);
+        Ok(())
     }
 
     /// The next chunk; `None` after the last. After an error the stream cannot go on.
@@ -157,34 +203,61 @@ impl SnapshotSource {
         self.bookmark();
         while self.position.buffer.len() < CHUNK_BYTES {
             match self.position.stage.clone() {
+                SourceStage::Values(region) if self.read_values(region)? => {}
                 SourceStage::Head => self.head()?,
                 SourceStage::Records { range, from } => self.records(range, from)?,
                 SourceStage::Tail => self.tail(),
-                SourceStage::Done => break,
+                SourceStage::Values(_) | SourceStage::Done => break,
             }
         }
         let position = &mut self.position;
-        if position.buffer.is_empty() {
+        let is_done = matches!(position.stage, SourceStage::Done);
+        if is_done && position.buffer.is_empty() {
             return Ok(None);
         }
         let length = position.buffer.len().min(CHUNK_BYTES);
         let bytes = position.buffer.split_to(length).freeze();
-        let last = matches!(position.stage, SourceStage::Done) && position.buffer.is_empty();
+        let last = is_done && position.buffer.is_empty();
         let chunk = SnapshotChunk {
             sequence: position.sequence,
             crc32: crc32fast::hash(&bytes),
             bytes,
             last,
-            percent: match position.stage {
-                SourceStage::Tail | SourceStage::Done => 100,
-                _ => position.progress.percent(),
+            percent: match (&position.stage, &self.values) {
+                (SourceStage::Tail | SourceStage::Done, _) => 100,
+                (_, Some(values)) => values.percent(),
+                (_, None) => position.progress.percent(),
             },
         };
         position.sequence += 1;
         Ok(Some(chunk))
     }
 
+    /// Buffers the next batch of values, or their end. Returns false if the chunk is to end here.
+    fn read_values(&mut self, region: RegionId) -> Result<bool> {
+        let step = self.values.as_ref().map(|values| values.read());
+        match step.transpose()? {
+            Some(ValueStep::Batch(batch)) if batch.is_empty() => Ok(true),
+            Some(ValueStep::Batch(batch)) => {
+                values::put_frame(&mut self.position.buffer, &batch);
+                Ok(false)
+            }
+            Some(ValueStep::Done(view)) => {
+                let records = Self::of_view(view, region, self.format)?;
+                assert_eq!(records.index(), self.index(), "both parts have one index");
+                (self.view, self.header) = (records.view, records.header);
+                (self.ranges, self.position.stage) = (records.ranges, SourceStage::Head);
+                values::put_frame(&mut self.position.buffer, &[]);
+                Ok(true)
+            }
+            Some(ValueStep::Waiting) | None => Ok(false),
+        }
+    }
+
     fn bookmark(&mut self) {
+        if self.values.is_some() {
+            return;
+        }
         let position = &self.position;
         let is_due =
             |mark: &SourcePosition| position.sequence >= mark.sequence + CHUNKS_PER_BOOKMARK;
@@ -221,11 +294,10 @@ impl SnapshotSource {
     }
 
     fn records(&mut self, range: usize, from: Bytes) -> Result<()> {
-        let Some((_, end)) = self.ranges.get(range) else {
+        let (Some((_, end)), Some(view)) = (self.ranges.get(range), self.view.clone()) else {
             self.position.stage = SourceStage::Tail;
             return Ok(());
         };
-        let view = Arc::clone(&self.view);
         for pair in view.scan(&from, end) {
             let (key, value) = pair?;
             let (key_length, value_length) = (record_length(&key)?, record_length(&value)?);

@@ -67,7 +67,7 @@ fn a_snapshot_travels_between_engines_of_different_kinds() {
     );
     assert!(sent.is_sorted_by_key(|chunk| chunk.percent));
     assert!(sent.last().is_some_and(|chunk| chunk.percent == 100));
-    source.rewind(0);
+    source.rewind(0).unwrap();
     assert_eq!(
         chunks(&mut source),
         sent,

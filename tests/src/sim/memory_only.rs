@@ -13,8 +13,8 @@ use super::replica::Running;
 use super::sabotage::Sabotage;
 use super::world::{Options, World};
 
-/// So small that a fill of a few keys takes several steps and checkpoints.
-const CHECKPOINT_BYTES: usize = 6 << 10;
+/// So small that a fill of a few keys takes several steps and checkpoints, and a snapshot from memory several chunks.
+pub(super) const CHECKPOINT_BYTES: usize = 6 << 10;
 
 /// The setting that tests change.
 const SETTING: &str = "maxmemory-samples";
@@ -132,6 +132,7 @@ impl World {
 
     /// Does a slice of the apply worker's background work.
     pub(super) fn tend_records(&mut self, store: StoreId) {
+        self.read_snapshots_of(store);
         let Some(running) = self.node(store.get()).running.as_mut() else {
             return;
         };

@@ -14,7 +14,9 @@ use storage::engine::Reader as _;
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, LogIndex, RegionId};
 use storage::peer_storage::InstallStep;
+use storage::snapshot::ValueSink;
 
+use super::memory_only::CHECKPOINT_BYTES;
 use super::node::HASH_SEED;
 use super::process::unless_power_fails;
 use super::sabotage::{Sabotage, is_record_of_key};
@@ -95,7 +97,7 @@ impl Running {
         }
         if result.is_ok() && step.is_last() {
             let mut dataset = self.machine.dataset().write();
-            *dataset = open_dataset(self.region, &self.kv)?;
+            *dataset = open_dataset_with(self.region, &self.kv, step.take_values())?;
             self.worker.checked = dataset.checkpoint_index();
             self.machine.note_cold(&dataset);
             self.machine.note_replaced(&dataset)?;
@@ -114,7 +116,7 @@ impl Running {
             let mut dataset = self.machine.dataset().write();
             let ends_fill = dataset.has_all_records() && dataset.apply_state().is_partial;
             worker.filled_digest = ends_fill.then(|| dataset.digest().expect("a digest"));
-            worker.checkpoint = dataset.freeze();
+            worker.checkpoint = self.machine.freeze(&mut dataset, CHECKPOINT_BYTES);
         }
     }
 
@@ -149,9 +151,17 @@ impl Running {
 }
 
 pub(super) fn open_dataset(region: RegionId, kv: &Arc<MemoryEngine>) -> storage::Result<Dataset> {
+    open_dataset_with(region, kv, None)
+}
+
+fn open_dataset_with(
+    region: RegionId,
+    kv: &Arc<MemoryEngine>,
+    values: Option<Box<dyn ValueSink>>,
+) -> storage::Result<Dataset> {
     let options = DatasetOptions {
         hash_seed: HASH_SEED,
         ..DatasetOptions::default()
     };
-    Dataset::open(region, kv.clone(), options)
+    Dataset::open_with(region, kv.clone(), options, values)
 }

@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
+use keyspace::dataset::ReceivedValues;
 use rand::Rng;
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
 use storage::proto::command::{RaftMessage, SnapshotArrival};
-use storage::snapshot::{ReceivedSnapshot, SnapshotReceiver, SnapshotSource};
+use storage::snapshot::{ReceivedSnapshot, SnapshotChunk, SnapshotReceiver, SnapshotSource};
 
 use super::world::World;
 
@@ -15,6 +16,8 @@ pub(super) struct Transfer {
     to: StoreId,
     message: RaftMessage,
     source: SnapshotSource,
+    /// The chunks that were read so far.
+    chunks: Vec<SnapshotChunk>,
     start_ns: u64,
     takes_ns: u64,
 }
@@ -33,6 +36,11 @@ impl World {
     /// The number of snapshots sent so far.
     pub fn snapshots_sent(&self) -> u64 {
         self.snapshots_sent
+    }
+
+    /// How many of them were from memory.
+    pub fn snapshots_from_memory(&self) -> u64 {
+        self.snapshots_from_memory
     }
 
     /// The rate, in bytes per second, to which this leader throttles writers.
@@ -74,11 +82,13 @@ impl World {
         let to = StoreId(message.to_peer.as_ref().expect("an addressee").store_id);
         let takes_ns = self.rng.random_range(self.snapshot_ns.clone());
         self.snapshots_sent += 1;
+        self.snapshots_from_memory += u64::from(source.values().is_some());
         let transfer = Transfer {
             from,
             to,
             message,
             source,
+            chunks: Vec::new(),
             start_ns: self.time_ns,
             takes_ns,
         };
@@ -103,22 +113,37 @@ impl World {
         })
     }
 
+    /// Reads one more chunk of each snapshot from this node's memory, so that entries are applied in all phases of its capture.
+    pub(super) fn read_snapshots_of(&mut self, from: StoreId) {
+        let mut abandoned = Vec::new();
+        for (number, transfer) in &mut self.transfers {
+            if transfer.from == from && transfer.source.values().is_some() {
+                match transfer.source.next_chunk() {
+                    Ok(chunk) => transfer.chunks.extend(chunk),
+                    Err(storage::Error::Abandoned(_)) => abandoned.push(*number),
+                    // The power has failed, which the next write notices too.
+                    Err(_) => {}
+                }
+            }
+        }
+        abandoned.into_iter().for_each(|it| self.fail_snapshot(it));
+    }
+
     /// Receives the snapshot, steps the message and reports to the sender.
     pub(super) fn deliver_snapshot(&mut self, number: u64) {
-        let Some(Transfer {
-            from,
-            to,
-            message,
-            source,
-            ..
-        }) = self.transfers.remove(&number)
-        else {
+        let Some(mut transfer) = self.transfers.remove(&number) else {
             return;
         };
-        let ok = !self.network.is_cut(from, to);
+        let (from, to) = (transfer.from, transfer.to);
+        if transfer.source.values().is_some() {
+            // The transport would wait for it.
+            self.finish_checkpoint(from);
+        }
+        let ok = !self.network.is_cut(from, to) && transfer.read_rest();
         if ok {
             let path = self.snapshots.path().join(to.to_string());
-            self.deliver(to, message, Some(receive(&path, FIRST_REGION, source)));
+            let file = receive_chunks(&path, FIRST_REGION, &transfer.source, transfer.chunks);
+            self.deliver(to, transfer.message, Some(file));
         }
         self.report_snapshot(from, to, ok);
     }
@@ -142,15 +167,40 @@ impl World {
     }
 }
 
+impl Transfer {
+    /// Reads all further chunks. Returns false if a snapshot from memory was abandoned, or its sender has crashed before its checkpoint.
+    fn read_rest(&mut self) -> bool {
+        loop {
+            match self.source.next_chunk() {
+                Ok(None) => return true,
+                Ok(Some(chunk)) if !chunk.bytes.is_empty() => self.chunks.push(chunk),
+                Ok(Some(_)) | Err(storage::Error::Abandoned(_)) => return false,
+                Err(error) => panic!("cannot read a snapshot: {error}"),
+            }
+        }
+    }
+}
+
 /// Writes the chunks into a file in `dir`, as the transport does.
 pub(super) fn receive(
     dir: &Path,
     region: RegionId,
     mut source: SnapshotSource,
 ) -> ReceivedSnapshot {
+    let chunks = std::iter::from_fn(|| source.next_chunk().expect("a chunk")).collect();
+    receive_chunks(dir, region, &source, chunks)
+}
+
+fn receive_chunks(
+    dir: &Path,
+    region: RegionId,
+    source: &SnapshotSource,
+    chunks: Vec<SnapshotChunk>,
+) -> ReceivedSnapshot {
     let mut receiver = SnapshotReceiver::create(dir, region, source.index(), source.term())
-        .expect("a snapshot file");
-    while let Some(chunk) = source.next_chunk().expect("a chunk") {
+        .expect("a snapshot file")
+        .with_sink(Box::<ReceivedValues>::default());
+    for chunk in chunks {
         receiver.accept(&chunk).expect("a whole chunk");
     }
     receiver.finish().expect("a whole snapshot")

@@ -131,6 +131,7 @@ pub struct World {
     pub(super) transfers: BTreeMap<u64, Transfer>,
     /// The number of snapshots sent.
     pub(super) snapshots_sent: u64,
+    pub(super) snapshots_from_memory: u64,
     /// Messages on links that are held, in order.
     pub(super) held: VecDeque<(StoreId, RaftMessage)>,
     pub(super) history: History,
@@ -178,6 +179,7 @@ impl World {
             snapshot_ns: 1_000_000..30_000_000,
             transfers: BTreeMap::new(),
             snapshots_sent: 0,
+            snapshots_from_memory: 0,
             held: VecDeque::new(),
             history: History::default(),
             outcomes: Outcomes::default(),

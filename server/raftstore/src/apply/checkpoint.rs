@@ -43,7 +43,7 @@ pub(crate) fn run(
             CheckpointJob::Checkpoint(checkpoint) => checkpoint,
             CheckpointJob::Garbage(garbage) => {
                 let objects = garbage.iter().map(Garbage::objects).sum();
-                drop(garbage);
+                garbage.into_iter().for_each(Garbage::free);
                 stats.objects_freed.fetch_add(objects, Ordering::Relaxed);
                 stats.objects_to_free.fetch_sub(objects, Ordering::Release);
                 allocator::ask_all();

@@ -24,6 +24,7 @@ use state_machine::{FULL_BYTES, Machine};
 use storage::engine::{DeadPart, Engine};
 use storage::ids::LogIndex;
 use storage::peer_storage::InstallStep;
+use storage::snapshot::ValueSink;
 use storage::sum::SumShare;
 
 pub(crate) use self::task::bind_resp_term;
@@ -70,8 +71,9 @@ const LONGEST_LOADING: Duration = Duration::from_millis(250);
 /// The stubs after which a checkpoint is due. They take a few megabytes in the memtable of the log.
 const MOST_STUBS: u64 = 16 << 10;
 
-/// Opens the Region's memory from the kv engine.
-pub type OpenDataset = Arc<dyn Fn() -> storage::Result<Dataset> + Send + Sync>;
+/// Opens the Region's memory from the kv engine, and from the values of a snapshot from memory: see [`Dataset::open_with`].
+pub type OpenDataset =
+    Arc<dyn Fn(Option<Box<dyn ValueSink>>) -> storage::Result<Dataset> + Send + Sync>;
 
 /// The worker's state; [`ApplyWorker::run`] is its thread.
 pub(crate) struct ApplyWorker {
@@ -530,7 +532,8 @@ impl ApplyWorker {
     }
 
     fn start_checkpoint(&mut self) {
-        let frozen = self.machine.change().freeze();
+        let limit_bytes = self.options.checkpoint_bytes;
+        let frozen = self.machine.freeze(&mut self.machine.change(), limit_bytes);
         self.link.progress.bytes.store(0, Ordering::Relaxed);
         self.budget.note_freeze(frozen.is_some());
         match frozen {
@@ -592,22 +595,24 @@ impl ApplyWorker {
         let mut result = step.run();
         match step.is_last() {
             false => self.replacing = result.is_ok(),
-            true => result = result.and_then(|()| self.reopen()),
+            true => result = result.and_then(|()| self.reopen(step.take_values())),
         }
         self.link.report(ApplyReport::Installed(result));
     }
 
     /// Opens the memory again, because the kv engine now holds a snapshot.
-    fn reopen(&mut self) -> storage::Result<()> {
+    fn reopen(&mut self, values: Option<Box<dyn ValueSink>>) -> storage::Result<()> {
         self.machine.pending_requests().forget();
-        let mut dataset = (self.open)()?;
+        let mut dataset = (self.open)(values)?;
         self.machine.note_cold(&dataset);
         let mut place = self.machine.change();
         dataset.succeed(&place);
-        *place = dataset;
+        let replaced = std::mem::replace(&mut *place, dataset);
         self.machine.pressure().check(&place);
         self.machine.note_replaced(&place)?;
         drop(place);
+        // Freeing its keys takes long, so readers must not wait for that.
+        replaced.into_garbage().into_iter().for_each(Garbage::free);
         allocator::ask_all();
         (self.loading, self.replacing) = (true, false);
         self.next_checkpoint();
@@ -633,10 +638,12 @@ mod tests {
     /// Returns a worker with unsaved changes, and the receiver of its checkpoint jobs.
     fn worker(store: &Arc<ApplyBudget>) -> (ApplyWorker, Receiver<CheckpointJob>) {
         let engine = MemoryEngine::new();
-        let open: OpenDataset = Arc::new(move || {
+        let open: OpenDataset = Arc::new(move |_| {
             Dataset::open(FIRST_REGION, engine.clone(), DatasetOptions::default())
         });
-        let machine = Machine::new(Arc::new(RwLock::new(open().expect("an empty data set"))));
+        let machine = Machine::new(Arc::new(RwLock::new(
+            open(None).expect("an empty data set"),
+        )));
         let mut commands = BytesMut::new();
         framing::push(&mut commands, &[b"SET", b"key", b"value"]);
         let request = Request {
@@ -679,7 +686,7 @@ mod tests {
         worker.upkeep();
         assert!(jobs.is_empty(), "its records would win over the snapshot's");
         assert!(answer.is_empty());
-        worker.reopen().expect("the engine works");
+        worker.reopen(None).expect("the engine works");
         assert_eq!(
             answer.try_recv(),
             Ok(LogIndex(0)),

@@ -3,6 +3,7 @@
 //! | a member | the log may grow by |
 //! |---|---|
 //! | receives or installs a snapshot | the room that is left in the log, spread over the snapshot's expected total time |
+//! | receives a snapshot from memory that writes outrun | half of what the member receives |
 //! | reads the log | two thirds of what it reads |
 //! | is stalled | any amount |
 //!
@@ -46,12 +47,28 @@ pub(crate) struct Throttle {
     waited_ns: Option<u64>,
 }
 
+impl Lagging {
+    /// Half of the bytes per second at which its snapshot has arrived. `None` unless it is making progress.
+    fn half_of_snapshot_speed(&self, now_ns: u64) -> Option<u64> {
+        let snapshot = self
+            .snapshot
+            .filter(|it| it.bytes > 0 && !self.is_stalled(now_ns))?;
+        let seconds = now_ns.saturating_sub(self.since_ns).max(1) as f64 / SECOND_NS as f64;
+        Some((snapshot.bytes as f64 / seconds / 2.0).ceil() as u64)
+    }
+}
+
 impl Peer {
     /// Called once a tick: sets the rate, and lets the log grow by its share.
     pub(crate) fn tick_throttle(&mut self, now: Now) {
         let now_ns = now.monotonic_ns;
-        let listed = self.catch_ups.values().filter(|_| self.is_leader());
-        let rate = listed.filter_map(|it| self.rate_for(it, now_ns)).min();
+        let listed = self.catch_ups.iter().filter(|_| self.is_leader());
+        let rates = listed.flat_map(|(store, lagging)| {
+            let is_congested = self.transfers.is_congested(*store);
+            let of_backlog = is_congested.then(|| lagging.half_of_snapshot_speed(now_ns));
+            [self.rate_for(lagging, now_ns), of_backlog.flatten()]
+        });
+        let rate = rates.flatten().min();
         let offset = self.log_end_offset();
         let throttle = &mut self.throttle;
         let passed_ns =

@@ -11,12 +11,13 @@
 //! If the sender has died, or one of the three nodes runs an older version, the new leader sends its own snapshot.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 
 use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, SnapshotStatus};
 use storage::ids::{LogIndex, StoreId};
 use storage::proto::command::{RaftMessage, SnapshotArrival};
-use storage::snapshot::ReceivedSnapshot;
+use storage::snapshot::{ReceivedSnapshot, ValueSource};
 
 use crate::catch_up::{Lagging, SECOND_NS};
 use crate::peer::ready::Outbox;
@@ -45,6 +46,8 @@ struct OutgoingSnapshot {
     index: LogIndex,
     /// When it was last known to be wanted. `None` once it is stopped.
     wanted_ns: Option<u64>,
+    /// Set for a snapshot from memory.
+    values: Option<Weak<dyn ValueSource>>,
 }
 
 /// A completely received snapshot that Raft has not seen: it is of an earlier term, or came while another one was to be installed.
@@ -61,6 +64,14 @@ impl Transfers {
         {
             self.useless.push(to);
         }
+    }
+
+    /// Whether writes outrun the snapshot from memory that goes to this node.
+    pub(super) fn is_congested(&self, to: StoreId) -> bool {
+        let values = self.outgoing.get(&to).and_then(|it| it.values.as_ref());
+        values
+            .and_then(Weak::upgrade)
+            .is_some_and(|it| it.is_congested())
     }
 
     /// Has the driver stop the snapshots that are of no use.
@@ -102,7 +113,10 @@ impl Peer {
             // The member no longer waits for the running transfer. Raft asks again when its end is reported.
             return self.transfers.stop(to);
         }
-        let Some(source) = self.raw.store().snapshot_source(index) else {
+        let is_witness = self.is_witness(peer_of(to));
+        let from_memory = is_witness.then(|| self.raw.mut_store().take_from_memory(Some(index)));
+        let from_disk = || self.raw.store().snapshot_source(index);
+        let Some(source) = from_memory.flatten().or_else(from_disk) else {
             // Replaced since Raft read its metadata: Raft asks again after the failure.
             return self
                 .raw
@@ -117,10 +131,12 @@ impl Peer {
         let matched = self.progress_of(peer_of(to)).map_or(0, |it| it.matched);
         let lagging = Lagging::of_snapshot(snapshot, matched, self.last_tick_ns);
         self.catch_ups.insert(to, lagging);
-        let wanted_ns = Some(self.last_tick_ns);
-        self.transfers
-            .outgoing
-            .insert(to, OutgoingSnapshot { index, wanted_ns });
+        let outgoing = OutgoingSnapshot {
+            index,
+            wanted_ns: Some(self.last_tick_ns),
+            values: source.values().map(Arc::downgrade),
+        };
+        self.transfers.outgoing.insert(to, outgoing);
         out.send_snapshot(envelope, source);
     }
 
@@ -291,7 +307,13 @@ impl Peer {
         let Transfers {
             outgoing, useless, ..
         } = &mut self.transfers;
-        for (to, OutgoingSnapshot { index, wanted_ns }) in outgoing {
+        for (
+            to,
+            OutgoingSnapshot {
+                index, wanted_ns, ..
+            },
+        ) in outgoing
+        {
             let is_listed = self
                 .catch_ups
                 .get(to)

@@ -1,12 +1,13 @@
 //! `memory-only`: keys stay off the disk, and Raft still loses nothing while a majority keeps its memory. docs/design/memory-only.md has
 //! the reasons.
 //!
-//! This file decides when a Peer leaves data off its disk. `witness` brings the keys back to a Peer that has lost them, and `votes` decides
-//! when such a Peer may lead.
+//! This file decides when a Peer leaves data off its disk. `witness` brings the keys back to a Peer that has lost them, `snapshots` gets
+//! them from the leader's memory, and `votes` decides when such a Peer may lead.
 //!
 //! The leader turns the mode on in the log once all members have asked for it in its term, and off as soon as one runs without it. A member
 //! that is down delays the start, but does not end the mode.
 
+mod snapshots;
 mod votes;
 mod witness;
 
@@ -15,17 +16,18 @@ use std::collections::BTreeMap;
 use os::logging::list;
 use state_machine::{KeyState, Machine, MemoryOnlyStatus};
 use storage::ids::LogIndex;
-use storage::level::MEMORY_ONLY;
+use storage::level::{MEMORY_ONLY, MEMORY_SNAPSHOTS};
 use storage::proto::command::Request;
 
 use crate::catch_up::SECOND_NS;
 use crate::election::disk::DiskRoom;
 use crate::error::{Error, Result};
-use crate::peer::Peer;
 use crate::peer::propose::Upkeep;
+use crate::peer::{Peer, peer_of};
 use crate::time::clock::Now;
 
-/// A leader keeps its keys on disk for this long after a member has needed them. In a rolling restart, the next member follows soon.
+/// A leader keeps a snapshot of its disk for this long after a member has needed one. Below [`MEMORY_SNAPSHOTS`] it also keeps its keys on
+/// disk that long, because in a rolling restart the next member follows soon.
 const LINGER_NS: u64 = 5 * SECOND_NS;
 
 /// A Peer's state about `memory-only`.
@@ -39,8 +41,10 @@ pub(crate) struct MemoryOnlyState {
     members: BTreeMap<u64, MemberReport>,
     /// The last entry proposed to turn the mode on or off.
     proposed: LogIndex,
-    saves_until_ns: u64,
+    lingers_until_ns: u64,
     has_ticked: bool,
+    /// The log after this index is kept for a snapshot from memory that is not under way yet.
+    pub(crate) snapshot_index: Option<LogIndex>,
     pub(crate) contacts: votes::Contacts,
 }
 
@@ -162,26 +166,27 @@ impl Peer {
         let awaited = self.raw.mut_store().take_awaited_checkpoint();
         awaited.inspect(|index| shared.await_checkpoint(*index));
         if awaited.is_some() || (self.is_leader() && !self.catch_ups.is_empty()) {
-            self.memory_only.saves_until_ns = now.monotonic_ns + LINGER_NS;
+            self.memory_only.lingers_until_ns = now.monotonic_ns + LINGER_NS;
         }
         let status = shared.status();
         let omits = status.keys == KeyState::Memory;
+        let lingers = now.monotonic_ns < self.memory_only.lingers_until_ns;
         let may_omit = self.config.memory_only
             && status.is_on
             && !self.storage().lacks_keys()
             && !shared.must_save()
-            && now.monotonic_ns >= self.memory_only.saves_until_ns
+            && (!lingers || self.has_memory_snapshots())
             // A node that waits for the others after a planned restart keeps what it has saved.
             && (omits || self.leader_store().is_some());
+        self.tend_memory_snapshot(&shared, may_omit && omits && self.has_memory_snapshots());
         // A write that does not fit would block all later ones, even those of stubs.
         let has_room =
             self.disks.own_room > DiskRoom::None && self.disks.fits(self.storage().cache_bytes());
         if may_omit && omits {
-            let needed_after = match has_room {
-                true => self.needed_in_memory(),
-                false => LogIndex(u64::MAX),
-            };
-            self.raw.mut_store().release_snapshot();
+            let needed_after = self.needed_in_memory(has_room);
+            if !lingers {
+                self.raw.mut_store().release_snapshot();
+            }
             self.raw.mut_store().omit_data(needed_after)?;
         } else if has_room || !self.storage().omits_data() {
             self.raw.mut_store().store_data()?;
@@ -193,20 +198,32 @@ impl Peer {
         Ok(())
     }
 
-    /// The last entry that all members have, apart from those that need a snapshot anyway.
-    fn needed_in_memory(&self) -> LogIndex {
+    fn has_memory_snapshots(&self) -> bool {
+        self.levels.in_force >= MEMORY_SNAPSHOTS
+    }
+
+    /// The index after which the data of entries must be kept: for members that lag, and for the next snapshot from memory.
+    ///
+    /// What the cache cannot hold goes to the disk, if that `has_room`. From [`MEMORY_SNAPSHOTS`] on, only a leader does that, and only for
+    /// members that answer. A snapshot for the others later is cheaper than writing every entry meanwhile.
+    fn needed_in_memory(&self, has_room: bool) -> LogIndex {
         // A follower has no progress of the others, and a new leader has none yet.
-        let matched = self
-            .raw
-            .raft
-            .prs()
-            .iter()
-            .map(|(_, it)| it.matched.max(self.all_matched.get()));
-        LogIndex(
-            matched
-                .filter(|it| self.log_reaches(*it))
-                .min()
-                .unwrap_or(u64::MAX),
-        )
+        let members = self.raw.raft.prs().iter();
+        let members = members.filter(|(id, _)| !self.is_witness(**id));
+        let matched = members.map(|(id, it)| (*id, self.all_matched.max(LogIndex(it.matched))));
+        let catching_up = (self.catch_ups.iter()).map(|(store, it)| (peer_of(*store), it.index));
+        let may_use_disk = |id| match self.has_memory_snapshots() {
+            true => has_room && self.is_leader() && self.answers(id),
+            false => has_room,
+        };
+        let fits = |index| self.storage().fits_in_cache(index);
+        let needed = matched.chain(catching_up);
+        let needed = needed.filter(|(id, index)| fits(*index) || may_use_disk(*id));
+        needed
+            .map(|(_, index)| index)
+            .chain(self.memory_only.snapshot_index.filter(|index| fits(*index)))
+            .filter(|index| self.log_reaches(index.get()))
+            .min()
+            .unwrap_or(LogIndex(u64::MAX))
     }
 }

@@ -49,18 +49,22 @@ impl Peer {
     /// Gives a message to Raft. Raft ignores a snapshot whose last entry is in the log, unless it is told that one was requested.
     #[inline]
     pub(crate) fn step_raft(&mut self, message: Message) -> raft::Result<()> {
-        if message.get_msg_type() != MessageType::MsgSnapshot || !self.storage().is_witness() {
+        if message.get_msg_type() != MessageType::MsgSnapshot {
             return self.raw.step(message);
         }
         let log = &self.raw.raft.raft_log;
         if let Some(file) = self.storage().received()
-            && !file.apply_state().is_partial
+            && self.storage().is_witness()
+            && file.has_keys()
             && (file.term().get(), file.index().get()) >= (log.last_term(), log.last_index())
         {
             self.raw.raft.pending_request_snapshot = file.index().get();
         }
         let stepped = self.raw.step(message);
         self.raw.raft.pending_request_snapshot = INVALID_INDEX;
+        if self.raw.snap().is_none() {
+            self.raw.mut_store().discard_received();
+        }
         stepped
     }
 
@@ -79,6 +83,16 @@ impl Peer {
             Some(end) if envelope.is_witness && is_current => self.request_snapshot(member, end),
             _ if was_witness && !envelope.is_witness => self.on_keys_restored(member),
             _ => {}
+        }
+    }
+
+    /// Notes a member that has no keys after its acknowledgement. It has just installed a partial snapshot, and must not pass for a complete
+    /// replica until its next heartbeat response.
+    #[inline]
+    pub(crate) fn on_acknowledgement_of_witness(&mut self, response: &Message) {
+        if self.is_leader() && response.term == self.raw.raft.term {
+            let report = self.memory_only.members.entry(response.from).or_default();
+            report.is_witness = true;
         }
     }
 

@@ -133,6 +133,7 @@ impl Peer {
         let fits = |index: &LogIndex| is_short || storage.log_bytes_after(*index) <= limit;
         matched
             .chain(listed)
+            .chain(self.memory_only.snapshot_index)
             .filter(fits)
             .min()
             .unwrap_or(everything)

@@ -509,6 +509,9 @@ impl Peer {
             self.limit_unapplied(&mut inner, now);
         } else if kind == MessageType::MsgAppendResponse {
             self.note_acknowledgement(&inner, message.accepts_batches);
+            if message.is_witness {
+                self.on_acknowledgement_of_witness(&inner);
+            }
         } else if kind == MessageType::MsgHeartbeatResponse {
             self.on_member_report(&inner, &message);
         }

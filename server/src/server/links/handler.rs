@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once};
 
+use keyspace::dataset::ReceivedValues;
 use node::services::{Shared, pubsub};
 use ops::cluster::identity::Identity;
 use ops::cluster::{bootstrap_guard, next_start, rivals};
@@ -11,7 +12,7 @@ use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::peer_storage::LargeEntry;
 use storage::peer_storage::bootstrap::FIRST_TERM;
 use storage::proto::command::{RaftMessage, Request};
-use storage::snapshot::ReceivedSnapshot;
+use storage::snapshot::{ReceivedSnapshot, ValueSink};
 use transport::{ClusterStanding, DialAnswer, ForwardReply, LinkEvent, LinkRoom, Rejection};
 
 use super::{StoreLinks, bus_address};
@@ -143,6 +144,10 @@ impl transport::Handler for LinkHandler {
             Some(router) => router.step_snapshot(message, file),
             None => drop(tokio::task::spawn_blocking(move || file.discard())),
         }
+    }
+
+    fn value_sink(&self) -> Box<dyn ValueSink> {
+        Box::<ReceivedValues>::default()
     }
 
     fn writing_ns(&self) -> u64 {

@@ -35,7 +35,8 @@
 //! | `unlocked` | commands without the lock: `read_snapshot` (long reads), `speculation` and `speculative_results` (long writes) |
 //! | `sharded`, `catalog` | which keys count, and the `export` of moving slots; what all Regions have, such as scripts, users and search indexes |
 //! | `private` | a data set on which cross-Region transactions run; `held` (the Regions as its disk) |
-//! | `reset` | with `memory-only`: the loss of all keys, and the new beginning |
+//! | `reset`, `memory_snapshot` | with `memory-only`: the loss of all keys, and the new beginning; snapshots that bypass the disk |
+//! | `defrag` | moves allocations out of sparse pages |
 //! | `watch`, `check`, `stats`, `sizes` | WATCH, and other `observers` of changes; digests; statistics; keys by size |
 
 mod capacity;
@@ -43,8 +44,10 @@ mod catalog;
 mod check;
 mod checkpoint;
 mod cold;
+mod defrag;
 mod format;
 mod memory;
+mod memory_snapshot;
 mod object;
 mod private;
 mod reset;
@@ -58,8 +61,9 @@ mod view;
 mod warm;
 mod watch;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use prost::Message;
 use storage::engine::{Engine, Reader};
 use storage::ids::{DbIndex, LogIndex, RegionId, Slot, Term};
@@ -69,6 +73,7 @@ use storage::proto::raft::ConfState;
 use storage::proto::store::{Primary, RaftApplyState, Region};
 use storage::shard::Shard;
 use storage::shard::commit::CommitState;
+use storage::snapshot::ValueSink;
 use storage::{Error, Result, keys};
 
 use checkpoint::{cleanup, disk_usage, uploads};
@@ -100,11 +105,13 @@ pub use cold::part::{
 };
 pub use cold::sweep::{SweepCursor, Swept};
 pub use cold::victims::DiskChooser;
+pub use defrag::{DefragCursor, DefragStep};
 pub use format::position::{first_cursor, slot_of_cursor};
 pub use memory::access::set_counting;
 pub use memory::database::Garbage;
 pub use memory::databases::Databases;
 pub use memory::evict::{Chooser, EvictionPolicy, Victim};
+pub use memory_snapshot::{Capture, ReceivedValues};
 pub use object::Object;
 pub use private::source::{HeldSource, Missing, MissingSlots, PageCache, Participants};
 pub use private::{PrivateChanges, PrivateDataset};
@@ -170,6 +177,8 @@ pub struct Dataset {
     frozen: Option<Arc<checkpoint::Frozen>>,
     obsolete: FlushedRecords,
     flat_records: checkpoint::fill::FlatRecords,
+    /// The captures that wait for the checkpoint under way.
+    captures_without_view: Vec<Weak<Mutex<memory::capture::CaptureState>>>,
     cold_expiries: cold::sweep::ColdExpiries,
     cleaning: cleanup::Cleaning,
     /// A buffer that edits of flat collections reuse.
@@ -195,6 +204,16 @@ impl Dataset {
         engine: Arc<dyn Engine>,
         options: DatasetOptions,
     ) -> Result<Self> {
+        Self::open_with(region, engine, options, None)
+    }
+
+    /// Like [`Self::open`]. After a snapshot from memory was installed, `values` has the [`ReceivedValues`] that its checkpoint omits.
+    pub fn open_with(
+        region: RegionId,
+        engine: Arc<dyn Engine>,
+        options: DatasetOptions,
+        values: Option<Box<dyn ValueSink>>,
+    ) -> Result<Self> {
         let mut dataset = Self::read(
             region,
             Arc::clone(&engine) as Arc<dyn Reader>,
@@ -203,12 +222,14 @@ impl Dataset {
         dataset.load_labels()?;
         dataset.disk.usage = disk_usage::DiskUsage::read(&*engine, region, false)?.map(Box::new);
         dataset.capacity.is_memory_only = dataset.is_memory_only();
-        if dataset.applied.is_partial {
+        dataset.work = WorkLimits::new(options.preload_from_elements, options.longest_work);
+        if let Some(values) = values {
+            dataset.adopt(ReceivedValues::of(values)?)?;
+        } else if dataset.applied.is_partial {
             dataset.lose_keys();
         }
         dataset.cold_expiries = cold::sweep::ColdExpiries::new(!dataset.is_empty());
         dataset.source = Some(engine);
-        dataset.work = WorkLimits::new(options.preload_from_elements, options.longest_work);
         dataset.set_limits(options.limits);
         Ok(dataset)
     }
@@ -216,7 +237,7 @@ impl Dataset {
     /// Takes over the limits of the data set that this newly opened one replaces. This one's data came from another node.
     pub fn succeed(&mut self, before: &Self) {
         self.capacity.succeed(&before.capacity);
-        self.work.clone_from(&before.work);
+        self.work.succeed(&before.work);
     }
 
     /// Returns the state as of the last checkpoint: a separate, read-only data set with no keys in memory. While it exists, the engine
@@ -266,6 +287,7 @@ impl Dataset {
             frozen: None,
             obsolete: FlushedRecords::default(),
             flat_records: Default::default(),
+            captures_without_view: Vec::new(),
             cold_expiries: cold::sweep::ColdExpiries::default(),
             cleaning: cleanup::Cleaning::default(),
             scratch: Vec::new(),
@@ -282,6 +304,11 @@ impl Dataset {
         system::load(&mut dataset)?;
         dataset.obsolete.set(&dataset.databases.flush_indexes());
         Ok(dataset)
+    }
+
+    /// The Region whose data this is.
+    pub fn region(&self) -> RegionId {
+        self.region
     }
 
     /// Index, term, configuration and logical time as of the last entry executed.
@@ -447,6 +474,12 @@ impl Dataset {
     /// See [`Databases::take_garbage`].
     pub fn take_garbage(&mut self) -> Vec<Garbage> {
         self.databases.take_garbage()
+    }
+
+    /// Turns all keys into garbage. Captures of them are abandoned.
+    pub fn into_garbage(mut self) -> Vec<Garbage> {
+        self.lose_keys();
+        self.take_garbage()
     }
 
     fn physical(&self, db: DbIndex) -> record::PhysicalDb {

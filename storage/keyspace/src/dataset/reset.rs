@@ -6,6 +6,7 @@ use storage::proto::store::Pause;
 use super::Dataset;
 use super::checkpoint::fill::FlatRecords;
 use super::format::record::PhysicalDb;
+use super::memory::capture::CaptureLinks;
 use super::watch::Watches;
 
 /// No entry changes the pause more often than this power of two.
@@ -57,6 +58,7 @@ impl Dataset {
 
     fn clear(&mut self, flushed_at: Option<LogIndex>) {
         for db in (0..ALL_DB_COUNT).map(PhysicalDb) {
+            self.database_mut(db).captures = CaptureLinks::default();
             self.databases
                 .change_indexes(db, |it| *it = Default::default());
             self.remove_words(db, None);

@@ -13,6 +13,7 @@ mod tests;
 use smallvec::SmallVec;
 
 use self::boxed::BoxedElements;
+use super::blocks::Block;
 use super::room::clone_with_room;
 use crate::cpu_cache;
 
@@ -156,6 +157,15 @@ fn fill(mut room: &mut [u8], parts: &[&[u8]]) {
 }
 
 impl Arena {
+    /// Reports its allocations.
+    pub(super) fn visit_blocks(&self, visit: &mut dyn FnMut(Block)) {
+        visit(Block::of_vec(&self.pages));
+        for page in &self.pages {
+            visit(Block::of_vec(&page.bytes));
+        }
+        self.boxed.visit_blocks(visit);
+    }
+
     /// Bytes allocated.
     pub(super) fn memory_bytes(&self) -> usize {
         self.allocated_bytes

@@ -5,8 +5,9 @@ use std::cmp::Ordering;
 use smallvec::SmallVec;
 
 use super::arena::{Address, Arena, Element, STEP_ELEMENTS};
+use super::blocks::Block;
 use super::edit::Edit;
-use super::table::{Cursors, HashRange, LookupStage, Table, TableOrder};
+use super::table::{Cursors, HashRange, LookupStage, Segment, Table, TableOrder};
 
 /// Elements by the keyed hash of their key.
 #[derive(Clone, Default)]
@@ -27,6 +28,13 @@ impl ElementTable {
     /// Bytes allocated.
     pub(super) fn memory_bytes(&self) -> usize {
         self.table_bytes + self.arena.memory_bytes()
+    }
+
+    /// Reports its allocations.
+    pub(super) fn visit_blocks(&self, visit: &mut dyn FnMut(Block)) {
+        let segments = self.addresses.segments_from(0);
+        segments.flat_map(Segment::blocks).for_each(&mut *visit);
+        self.arena.visit_blocks(visit);
     }
 
     /// The elements by address.

@@ -273,6 +273,13 @@ pub struct Listpack {
     bytes: Vec<u8>,
 }
 
+impl Listpack {
+    /// Its allocation.
+    pub(super) fn block(&self) -> super::Block {
+        super::Block::of_vec(&self.bytes)
+    }
+}
+
 impl Clone for Listpack {
     fn clone(&self) -> Self {
         let bytes = super::room::clone_with_room(&self.bytes);

@@ -17,7 +17,7 @@
 //! | `edit` | the context of a change, which also collects its records |
 //! | `size` | what a collection's own record says about its size |
 //! | `codec` | what the RDB encodings of all types share |
-//! | `room` | copies that take as much memory as the original |
+//! | `room`, `blocks` | copies that take as much memory as the original; allocations, and how they are moved |
 //! | `drawn` | the data that a command reads to draw elements at random |
 //! | `ranked`, `score` | members by score and rank; scores as text |
 //! | `murmur` | Redis's hash for sketches |
@@ -28,6 +28,7 @@
 //! | `string` | strings, the large ones in chunks |
 
 mod arena;
+mod blocks;
 pub mod bloom;
 pub mod codec;
 mod drawn;
@@ -59,6 +60,8 @@ pub mod suggestions;
 pub mod table;
 mod zset;
 
+pub use blocks::Block;
+pub(crate) use blocks::{Mover, size_class};
 pub use codec::module::ModuleType;
 pub(crate) use drawn::Draw;
 pub use drawn::Drawn;
@@ -214,6 +217,9 @@ pub(crate) trait Large: Sized {
 
     /// A hash of the content that does not depend on how it came to be.
     fn digest(&self) -> u64;
+
+    /// Reports the allocations that hold most of its bytes. Defragmentation does not move a type that reports none.
+    fn visit_blocks(&self, _visit: &mut dyn FnMut(Block)) {}
 
     /// Prefetches one step of the lookup of the element with this hash. See [`table::Table::warm_cache`].
     fn warm_cache(&self, _step: LookupStage, _hash: u32) {}

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use super::blocks::Mover;
+
 /// A longer leaf is split. Removing its first item moves all others. Small in tests, so that few items make many leaves.
 const LEAF_MAX_ITEMS: usize = if cfg!(test) { 8 } else { 64 };
 /// A shorter leaf is merged into the one before it.
@@ -42,6 +44,20 @@ impl<T: Copy + Ord> Multiset<T> {
     /// The approximate bytes allocated: a quarter more than the items take.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.len * (size_of::<T>() + size_of::<T>() / 4)
+    }
+
+    /// Offers the leaves after the item `after`, or all leaves, to `mover` until it is spent. Returns the argument for the next call, or
+    /// `None` at the end.
+    pub(crate) fn relocate(&mut self, after: Option<T>, mover: &mut Mover<'_>) -> Option<T> {
+        if after.is_none() {
+            mover.relocate(&mut self.first);
+        }
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let mut leaves = self.rest.range_mut((start, Bound::Unbounded));
+        leaves.find_map(|(key, leaf)| {
+            mover.relocate(leaf);
+            mover.is_spent().then_some(*key)
+        })
     }
 
     /// The least item.

@@ -14,8 +14,8 @@ use super::kind::{Encoding, parse_int};
 use super::listpack::{self, Listpack, ListpackRef};
 use super::table::{Cursors, HashRange, LookupStage, TableOrder};
 use super::{
-    Collection, DigestFn, Draw, Drawn, Elements, Large, Layout, Missing, Parts, Size, ValueDigest,
-    check_len, count_absent, digest, mean_bytes, split_key, unordered,
+    Block, Collection, DigestFn, Draw, Drawn, Elements, Large, Layout, Missing, Parts, Size,
+    ValueDigest, check_len, count_absent, digest, mean_bytes, split_key, unordered,
 };
 
 /// A set.
@@ -445,6 +445,10 @@ impl Large for SetTable {
     #[inline]
     fn warm_cache(&self, step: LookupStage, hash: u32) {
         self.members.warm_cache(step, hash);
+    }
+
+    fn visit_blocks(&self, visit: &mut dyn FnMut(Block)) {
+        self.members.visit_blocks(visit);
     }
 
     fn digest(&self) -> u64 {

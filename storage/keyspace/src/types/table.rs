@@ -10,6 +10,7 @@
 
 mod draw;
 mod merge;
+mod relocation;
 
 use std::cmp::Ordering;
 

@@ -1,12 +1,16 @@
-//! With `memory-only`, flat values get no records. A *fill* writes them when a snapshot, a save or a stop needs all records.
+//! With `memory-only`, flat values and *ordinary* collections (up to 1 MB) get no records. A *fill* writes them when a save or a stop needs all
+//! records.
 //!
-//! Large collections keep their records, because copies, uploads and long reads work on them. A checkpoint that lacks values is *partial*,
-//! and says so in its RaftApplyState. Each replica goes through these states by itself. No command sees a difference.
+//! Larger collections keep their records, because copies, uploads and long reads work on them. A collection gets records when it outgrows
+//! the limit, and loses them when it is written at half that size. Its [place](ElementPlace::has_records) says which is the case.
+//!
+//! A checkpoint that lacks values is *partial*, and says so in its RaftApplyState. Each replica goes through these states by itself. No
+//! command sees a difference.
 //!
 //! ```text
 //!  All ──► Stale ──► Frozen ──► Purging ──► Omitted ──► Filling ──► All
 //!           the first partial   cleanups delete         a walk writes
-//!           checkpoint          the old flat records    each flat value
+//!           checkpoint          the old flat records    each value
 //! ```
 //!
 //! The old records are deleted before new ones are written. So a full checkpoint is an ordinary one, with nothing hidden in it.
@@ -16,14 +20,15 @@ use storage::ids::{ALL_DB_COUNT, LogIndex};
 use storage::keys;
 
 use crate::dataset::Dataset;
-use crate::dataset::cold::walk::{self, Range};
 use crate::dataset::format::position::Position;
-use crate::dataset::format::record::{PhysicalDb, RecordKey};
+use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordKey};
+use crate::dataset::memory::capture::CaptureLinks;
+use crate::dataset::memory::collection::{ElementRecords, Incarnations};
+use crate::dataset::memory::slots::visit_some;
+use crate::types::{Edit, Limits};
 
 /// One step of a fill writes about this much. It holds the lock for under a millisecond.
 const STEP_BYTES: usize = 512 << 10;
-/// What a key counts for in a step, besides its bytes.
-const KEY_BYTES: usize = 256;
 
 /// Which flat values have records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -75,15 +80,14 @@ impl Dataset {
         let may_omit = may_omit && self.limits().maxdisk_bytes == 0;
         match self.flat_records {
             FlatRecords::All | FlatRecords::Filling { .. } if may_omit && !self.has_cold_keys() => {
-                self.flat_records = FlatRecords::Stale;
-                for database in self.databases.iter_mut() {
-                    (database.omitted_from, database.flat_since) = (Some(0), LogIndex(u64::MAX));
-                }
+                self.omit_values(FlatRecords::Stale);
             }
             FlatRecords::Omitted if !may_omit => {
                 self.flat_records = FlatRecords::Filling { keys: 0 };
                 for database in self.databases.iter_mut() {
                     database.flat_since = LogIndex(self.applied.applied_index);
+                    // Values that have records may be dropped from memory.
+                    database.captures = CaptureLinks::default();
                 }
             }
             FlatRecords::Filling { keys } if !self.awaits_checkpoint(limit_bytes) => {
@@ -95,6 +99,50 @@ impl Dataset {
             _ => return false,
         }
         true
+    }
+
+    /// Stops writing the records of values, and enters `state`.
+    pub(in crate::dataset) fn omit_values(&mut self, state: FlatRecords) {
+        self.flat_records = state;
+        for database in self.databases.iter_mut() {
+            (database.omitted_from, database.flat_since) = (Some(0), LogIndex(u64::MAX));
+        }
+    }
+
+    /// Writes the elements of the collection at `key` if it has no records, and may no longer do without. Call it before the key's own
+    /// record is written.
+    #[inline]
+    pub(in crate::dataset) fn record_elements(&mut self, db: PhysicalDb, at: Position, key: &[u8]) {
+        let database = self.databases.of_mut(db);
+        let omitted = database.find(at, key).and_then(|entry| entry.collected());
+        let Some((place, object)) = omitted.filter(|(place, _)| !place.has_records()) else {
+            return;
+        };
+        if !(database.omits(at) && object.is_ordinary()) {
+            self.write_omitted(place.with_records(true), at, key);
+        }
+    }
+
+    #[cold]
+    fn write_omitted(&mut self, place: ElementPlace, at: Position, key: &[u8]) {
+        let (hasher, index) = (&self.hasher, LogIndex(self.applied.applied_index));
+        let database = self.databases.of_mut(place.db);
+        database.edit(at, key, |entry, write_set, dead| {
+            entry.set_place(place);
+            let mut records = ElementRecords {
+                write_set,
+                dead,
+                hasher,
+                incarnations: &mut Incarnations { index, begun: 0 },
+                db: place.db,
+                slot: place.slot,
+                place: Some(place),
+                omits: false,
+            };
+            if let Some((_, object)) = entry.collected() {
+                object.write_all(&mut Edit::new(&Limits::default(), hasher, 0, &mut records));
+            }
+        });
     }
 
     /// Whether [`Self::step_records`] needs a checkpoint, even without a new entry. A fill leaves half of the write set to the writers.
@@ -122,7 +170,7 @@ impl Dataset {
         }
     }
 
-    /// Writes the next flat values. Returns how many keys it has passed: 0 when none is left.
+    /// Writes the next values. Returns how many keys it has passed: 0 when none is left.
     fn fill_some(&mut self, step_bytes: usize) -> u64 {
         let index = LogIndex(self.applied.applied_index);
         for db in (0..ALL_DB_COUNT).map(PhysicalDb) {
@@ -134,13 +182,17 @@ impl Dataset {
                 continue;
             };
             let level = self.level();
-            let (passed, next) = self.next_to_fill(db, from, step_bytes);
-            let database = self.databases.of_mut(db);
-            database.omitted_from = next.map(Position::cursor);
+            let mut passed = Vec::new();
+            let next = visit_some(self.database(db).slots(), from, step_bytes, |at, entry| {
+                passed.push((at, entry.key().to_vec()));
+            });
+            self.database_mut(db).omitted_from = next.map(Position::cursor);
             for (at, key) in &passed {
+                self.record_elements(db, *at, key);
                 // Without `of_key`, search indexes do not take this for a change.
                 let mut record_key = RecordKey::new(&self.hasher, db, *at, key);
                 record_key.of_key = None;
+                let database = self.databases.of_mut(db);
                 database.write_back(&record_key, key, (index, level), false);
             }
             if !passed.is_empty() {
@@ -148,30 +200,5 @@ impl Dataset {
             }
         }
         0
-    }
-
-    /// The keys in memory from `from` on that make one step, and the position of the next key.
-    fn next_to_fill(
-        &self,
-        db: PhysicalDb,
-        from: Position,
-        step_bytes: usize,
-    ) -> (Vec<(Position, Vec<u8>)>, Option<Position>) {
-        let (mut passed, mut bytes) = (Vec::new(), 0);
-        for slot in self.databases.used_slots(db, from.slot) {
-            let hash = if slot == from.slot { from.hash } else { 0 };
-            let range = Range::of_names(db, Position { slot, hash }, u32::MAX);
-            let table = self.database(db).slot(slot).into_iter();
-            for (hash, entry) in table.flat_map(|table| walk::in_memory(table, range)) {
-                let at = Position { slot, hash };
-                // Keys of the same position go together, or the next step would not know where to resume.
-                if bytes >= step_bytes && passed.last().is_some_and(|(last, _)| *last != at) {
-                    return (passed, Some(at));
-                }
-                bytes += KEY_BYTES + entry.key().len() + entry.bytes().len();
-                passed.push((at, entry.key().to_vec()));
-            }
-        }
-        (passed, None)
     }
 }

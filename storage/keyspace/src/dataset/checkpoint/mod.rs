@@ -347,6 +347,11 @@ impl Dataset {
                 .is_some_and(|frozen| frozen.index == done.index)
         );
         self.frozen = None;
+        for capture in std::mem::take(&mut self.captures_without_view) {
+            if let Some(capture) = capture.upgrade() {
+                capture.lock().view = Some(self.disk_view());
+            }
+        }
         for database in self.databases.iter_mut() {
             database
                 .unsaved_cold_keys

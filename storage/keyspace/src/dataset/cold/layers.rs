@@ -57,7 +57,7 @@ impl Dataset {
     /// Whether a pending copy may be made of this collection.
     pub(crate) fn may_be_source(&self, place: ElementPlace) -> bool {
         let copy = self.layers(place.db).pending_copy(place);
-        copy.is_none_or(PendingCopy::may_be_source)
+        place.has_records() && copy.is_none_or(PendingCopy::may_be_source)
     }
 
     /// Like [`Self::snapshot_elements`], but quick even if the collection was just written.

@@ -331,8 +331,10 @@ impl Dataset {
         let shared = self.database(db).find(at, key).and_then(Entry::shared);
         // The loader's copy has its elements in another order. Below this level, the results of entries depend on that order.
         let shared = shared.filter(|_| self.level() >= level::COMMON_ORDER);
-        shared.is_some_and(|(_, object)| {
-            object.kind().layout() != Layout::Chunks && self.work.is_long(object.work(usize::MAX))
+        shared.is_some_and(|(place, object)| {
+            place.has_records()
+                && object.kind().layout() != Layout::Chunks
+                && self.work.is_long(object.work(usize::MAX))
         })
     }
 

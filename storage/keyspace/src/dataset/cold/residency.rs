@@ -13,9 +13,9 @@ use super::{DiskPosition, SLICE_BYTES};
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{self, ParsedKey, PhysicalDb, RecordKey, Stored};
-use crate::dataset::memory::database::SlotTable;
 use crate::dataset::memory::databases::Databases;
 use crate::dataset::memory::entry::Entry;
+use crate::dataset::memory::slots::SlotTable;
 
 /// The idle time given to keys that are loaded from the disk after a start. Any key that was used since is worth more.
 const UNKNOWN_IDLE_MS: u64 = 3_600_000;

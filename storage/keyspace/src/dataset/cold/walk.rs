@@ -17,8 +17,8 @@ use super::merge::Merge;
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{self, ParsedKey, PhysicalDb, RecordKey, Stored};
-use crate::dataset::memory::database::SlotTable;
 use crate::dataset::memory::entry::Entry;
+use crate::dataset::memory::slots::SlotTable;
 use crate::dataset::object::Object;
 
 /// A key that a walk has found. It may have expired.

@@ -31,6 +31,9 @@ pub(crate) struct Position {
 }
 
 impl Position {
+    /// Before all keys.
+    pub(crate) const FIRST: Self = Self { slot: 0, hash: 0 };
+
     /// As a cursor of SCAN: 14 bits of slot, 32 of hash.
     pub(crate) fn cursor(self) -> u64 {
         (u64::from(self.slot) << HASH_BITS) | u64::from(self.hash)

@@ -35,6 +35,16 @@ impl Access {
         ))
     }
 
+    /// The state that [`Self::to_bits`] has returned on another replica.
+    pub(crate) fn from_bits(bits: u32) -> Self {
+        Self(AtomicU32::new(bits))
+    }
+
+    /// The whole state, for another replica.
+    pub(crate) fn to_bits(&self) -> u32 {
+        self.0.load(Ordering::Relaxed)
+    }
+
     /// Notes a use. `random` decides whether the counter rises.
     #[inline]
     pub(crate) fn touch(&self, now_ms: u64, random: u64) {

@@ -14,9 +14,12 @@ use crate::dataset::format::record::{
 };
 use crate::types::table::{HashRange, LookupStage};
 use crate::types::{
-    self, Collection, Draw, Edit, Elements, Encoding, Hash, KeyHasher, Kind, Large, Missing,
+    self, Block, Collection, Draw, Edit, Elements, Encoding, Hash, KeyHasher, Kind, Large, Missing,
     Records, Size, collected, expiries_of_meta,
 };
+
+/// The memory of an *ordinary* collection, at most. Writing or copying all of it takes a few milliseconds.
+const ORDINARY_MAX_BYTES: usize = 1 << 20;
 
 macro_rules! large_values {
     ($($name:ident = $code:literal, $word:literal, $type:ty, $ref:ty, $read:ident $(, $edit:ident)?;)*) => {
@@ -118,6 +121,16 @@ macro_rules! large_values {
                 })
             }
 
+            /// Reports its main allocations.
+            pub(crate) fn visit_blocks(&self, visit: &mut dyn FnMut(Block)) {
+                match self {
+                    $(Self::$name(object) => {
+                        visit(Block::of(&**object));
+                        object.visit_blocks(visit);
+                    })*
+                }
+            }
+
             /// Prefetches the object itself.
             pub(crate) fn warm_object(&self) {
                 match self { $(Self::$name(object) => cpu_cache::object(&**object),)* }
@@ -168,6 +181,16 @@ macro_rules! large_values {
 collected!(large_values);
 
 impl LargeValue {
+    /// Whether it is small enough to be written or copied as a whole under the lock.
+    pub(crate) fn is_ordinary(&self) -> bool {
+        self.memory_bytes() <= ORDINARY_MAX_BYTES
+    }
+
+    /// Whether it would be ordinary at twice its size.
+    pub(crate) fn is_far_below_limit(&self) -> bool {
+        self.memory_bytes() <= ORDINARY_MAX_BYTES / 2
+    }
+
     /// Unwraps the collection if this is the only reference, and copies it otherwise.
     pub(crate) fn own(shared: Arc<Self>) -> Self {
         Arc::try_unwrap(shared).unwrap_or_else(|shared| shared.duplicate())
@@ -301,21 +324,32 @@ pub(crate) struct ElementRecords<'a> {
     pub(crate) slot: u16,
     /// The place of the elements. `None` for a flat collection.
     pub(crate) place: Option<ElementPlace>,
+    /// Whether a new incarnation begins without records.
+    pub(crate) omits: bool,
+}
+
+impl ElementRecords<'_> {
+    /// The place of the elements, if they have records.
+    #[inline]
+    fn recorded(&self) -> Option<ElementPlace> {
+        self.place.filter(|place| place.has_records())
+    }
 }
 
 impl Records for ElementRecords<'_> {
     fn begin(&mut self) {
         self.end();
-        self.place = Some(ElementPlace {
+        let place = ElementPlace {
             slot: self.slot,
             db: self.db,
             incarnation: self.incarnations.next(),
-        });
+        };
+        self.place = Some(place.with_records(!self.omits));
     }
 
     fn put(&mut self, hash: u32, rest: &[u8], value: &[&[u8]], is_new: bool) {
-        let Some(place) = self.place else {
-            debug_assert!(false, "only large collections have elements' records");
+        debug_assert!(self.place.is_some(), "a flat collection has one record");
+        let Some(place) = self.recorded() else {
             return;
         };
         let key = RecordKey::element(self.hasher, place, hash, rest);
@@ -333,7 +367,7 @@ impl Records for ElementRecords<'_> {
     }
 
     fn warm(&self, keys: &mut dyn Iterator<Item = (u32, &[u8])>) {
-        if let Some(place) = self.place {
+        if let Some(place) = self.recorded() {
             let keys = keys.map(|(hash, rest)| RecordKey::element(self.hasher, place, hash, rest));
             self.write_set.warm(keys.map(|key| key.position.hash));
         }
@@ -344,7 +378,7 @@ impl Records for ElementRecords<'_> {
     }
 
     fn put_shared(&mut self, hash: u32, value: &Arc<Vec<u8>>) {
-        if let Some(place) = self.place {
+        if let Some(place) = self.recorded() {
             let key = RecordKey::element(self.hasher, place, hash, &[]);
             let head = record::element_head(&[]);
             self.write_set.put_shared(&key, head, Arc::clone(value));
@@ -352,14 +386,14 @@ impl Records for ElementRecords<'_> {
     }
 
     fn delete(&mut self, hash: u32, rest: &[u8]) {
-        if let Some(place) = self.place {
+        if let Some(place) = self.recorded() {
             let key = RecordKey::element(self.hasher, place, hash, rest);
             self.write_set.delete(&key);
         }
     }
 
     fn put_score(&mut self, hash: u32, member: &[u8], score: f64, old: Option<f64>) {
-        if let Some(place) = self.place {
+        if let Some(place) = self.recorded() {
             let key = RecordKey::element(self.hasher, place, hash, member);
             let head = record::element_head(member);
             self.write_set.put_score(&key, &head, score, old);
@@ -367,7 +401,7 @@ impl Records for ElementRecords<'_> {
     }
 
     fn delete_score(&mut self, hash: u32, member: &[u8], old: f64) {
-        if let Some(place) = self.place {
+        if let Some(place) = self.recorded() {
             let key = RecordKey::element(self.hasher, place, hash, member);
             let head = record::element_head(member);
             self.write_set.delete_score(&key, head.len(), old);
@@ -375,7 +409,7 @@ impl Records for ElementRecords<'_> {
     }
 
     fn put_expiry(&mut self, at_ms: u64, hash: u32, rest: &[u8]) {
-        if let Some(place) = self.place {
+        if let Some(place) = self.recorded() {
             let (hash, rest) = record::order::expiry_key(at_ms, hash, rest);
             let key = RecordKey::element(self.hasher, place.expiries(), hash, &rest);
             self.write_set
@@ -384,7 +418,7 @@ impl Records for ElementRecords<'_> {
     }
 
     fn delete_expiry(&mut self, at_ms: u64, hash: u32, rest: &[u8]) {
-        if let Some(place) = self.place {
+        if let Some(place) = self.recorded() {
             let (hash, rest) = record::order::expiry_key(at_ms, hash, rest);
             let key = RecordKey::element(self.hasher, place.expiries(), hash, &rest);
             self.write_set.delete(&key);
@@ -392,6 +426,7 @@ impl Records for ElementRecords<'_> {
     }
 
     fn end(&mut self) {
-        self.dead.extend(self.place.take());
+        self.dead.extend(self.recorded());
+        self.place = None;
     }
 }

@@ -100,16 +100,27 @@ impl SlotCounts {
 
     /// Sets all counts to 0.
     pub(crate) fn clear(&mut self) {
-        let had_keys = self
-            .per_chunk
-            .iter()
-            .enumerate()
-            .filter(|(_, sum)| **sum > 0)
-            .fold(0, |bits, (n, _)| bits | 1 << n);
         *self = Self {
-            changed: self.changed | had_keys,
+            changed: self.changed | self.used_chunk_bits(),
             ..Self::default()
         };
+    }
+
+    /// Takes over other counts. All chunks that either has used count as changed.
+    pub(crate) fn replace(&mut self, mut counts: Self) {
+        self.clear();
+        counts.changed = self.changed | counts.used_chunk_bits();
+        *self = counts;
+    }
+
+    fn used_chunk_bits(&self) -> u128 {
+        let used = (self.per_chunk.iter().enumerate()).filter(|(_, sum)| **sum > 0);
+        used.fold(0, |bits, (chunk, _)| bits | 1 << chunk)
+    }
+
+    /// The chunks that have keys, encoded.
+    pub(crate) fn used_chunks(&self) -> impl Iterator<Item = (u8, Vec<u8>)> {
+        (0..CHUNKS).filter_map(|chunk| Some((chunk as u8, self.encode_chunk(chunk)?)))
     }
 
     /// Gives back the memory of an empty database's counts.

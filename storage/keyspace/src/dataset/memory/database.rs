@@ -1,25 +1,24 @@
 //! One physical database: its keys in memory, its key counts, and its changes since the last checkpoint.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use storage::ids::{LogIndex, SLOT_COUNT};
 use storage::level::{BACKLOGS, Level};
 
 use super::access::Access;
+use super::capture::CaptureLinks;
 use super::collection;
 use super::counts::SlotCounts;
 use super::entry::{Entry, Flat};
 use super::expiry::ExpiryIndex;
 use super::labels::LabelIndex;
+use super::slots::SlotTable;
 use crate::dataset::checkpoint::write_set::{Indexes, LARGE_BYTES, SharedValue, WriteSet};
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, RecordHeader, RecordKey, Stored};
-use crate::types::Kind;
 use crate::types::relations::Relations;
-use crate::types::table::Table;
-
-/// The hash table of one slot's entries.
-pub(crate) type SlotTable = Table<Entry>;
+use crate::types::{Kind, Mover};
 
 /// Objects with more elements than this are freed on another thread. Smaller ones are not worth the message.
 const GARBAGE_MIN_ELEMENTS: usize = 64;
@@ -40,7 +39,7 @@ pub(crate) struct Database {
     pub(crate) labels: LabelIndex,
     /// The index of the last flush. Records on disk that were written before it count as deleted.
     pub(crate) flushed_at: LogIndex,
-    /// Flat values from this cursor on get no records: see [`crate::dataset::checkpoint::fill`].
+    /// Flat values and ordinary collections from this cursor on get no records: see [`crate::dataset::checkpoint::fill`].
     pub(crate) omitted_from: Option<u64>,
     /// The records of flat values that were written before this index are out of date.
     pub(crate) flat_since: LogIndex,
@@ -52,6 +51,8 @@ pub(crate) struct Database {
     pub(crate) dead: Vec<ElementPlace>,
     /// Removed large objects, to be freed on another thread.
     pub(crate) discarded: Vec<Entry>,
+    /// The snapshots from memory that need the values as they were.
+    pub(crate) captures: CaptureLinks,
     /// Entries in memory.
     pub(crate) resident: u64,
     entry_bytes: usize,
@@ -59,6 +60,11 @@ pub(crate) struct Database {
 }
 
 impl Database {
+    /// The tables by slot. Empty if there was no key yet.
+    pub(crate) fn slots(&self) -> &[SlotTable] {
+        &self.slots
+    }
+
     #[inline]
     pub(crate) fn slot(&self, slot: u16) -> Option<&SlotTable> {
         self.slots.get(usize::from(slot))
@@ -93,13 +99,13 @@ impl Database {
             || (stored.index < self.flat_since && stored.encoding.is_flat())
     }
 
-    /// Whether a flat value at this position has no record.
+    /// Whether a flat value at this position has no record, and an ordinary collection needs none.
     #[inline]
-    fn omits(&self, at: Position) -> bool {
+    pub(crate) fn omits(&self, at: Position) -> bool {
         self.omitted_from.is_some_and(|from| at.cursor() >= from)
     }
 
-    /// Call it when a flat value replaces a large one. Deletes the key's record, unless a new one will overwrite it.
+    /// Call it when a value without element records replaces one that had them. Deletes the key's record, unless a new one will overwrite it.
     #[cold]
     pub(crate) fn note_flattened(&mut self, record_key: &RecordKey<'_>) {
         if self.omits(record_key.position) {
@@ -129,6 +135,7 @@ impl Database {
             self.slots
                 .resize_with(usize::from(SLOT_COUNT), SlotTable::default);
         }
+        self.captures.before_change(&self.slots, at);
         self.expiry.update(None, entry.expire_at_ms(), at);
         self.field_expiry
             .update(None, entry.next_field_expiry_ms(), at);
@@ -142,6 +149,7 @@ impl Database {
 
     /// Takes an entry out of memory. The caller updates the key counts.
     pub(crate) fn take(&mut self, at: Position, key: &[u8]) -> Option<Entry> {
+        self.captures.before_change(&self.slots, at);
         let (entry, change) = self.slot_mut(at.slot)?.remove(at.hash, has(key))?;
         self.table_bytes = self.table_bytes.wrapping_add_signed(change);
         self.forget(at, &entry);
@@ -198,7 +206,7 @@ impl Database {
         self.delete_key(
             record_key,
             entry.expire_at_ms(),
-            entry.collected().is_none(),
+            entry.has_element_records(),
         );
         self.mark_for_cleanup(&entry);
         self.discard(entry);
@@ -209,14 +217,14 @@ impl Database {
         &mut self,
         record_key: &RecordKey<'_>,
         expire_at_ms: Option<u64>,
-        is_flat: bool,
+        has_element_records: bool,
     ) {
         self.counts.subtract(record_key.position.slot);
         if let Some(key) = record_key.of_key {
             self.labels.forget(record_key.position, key);
         }
         self.count_expiring(expire_at_ms, None);
-        match is_flat && self.omits(record_key.position) {
+        match !has_element_records && self.omits(record_key.position) {
             true => self.write_set.note_change(record_key),
             false => self.write_set.delete(record_key),
         }
@@ -231,8 +239,10 @@ impl Database {
 
     /// Marks the element records at `place` for cleanup.
     pub(crate) fn mark_elements_for_cleanup(&mut self, place: ElementPlace) {
-        self.write_set.copies.remove(place);
-        self.dead.push(place);
+        if place.has_records() {
+            self.write_set.copies.remove(place);
+            self.dead.push(place);
+        }
     }
 
     /// Changes an entry in memory, and updates the byte counts and expiry indexes.
@@ -243,6 +253,7 @@ impl Database {
         key: &[u8],
         change: impl FnOnce(&mut Entry) -> R,
     ) -> Option<R> {
+        self.captures.before_change(&self.slots, at);
         let entry = self
             .slots
             .get_mut(usize::from(at.slot))?
@@ -267,6 +278,7 @@ impl Database {
         key: &[u8],
         change: impl FnOnce(&mut Entry, &mut WriteSet, &mut Vec<ElementPlace>) -> R,
     ) -> Option<R> {
+        self.captures.before_change(&self.slots, at);
         let entry = self
             .slots
             .get_mut(usize::from(at.slot))?
@@ -318,7 +330,7 @@ impl Database {
             Some((relations, header)) => self.labels.note(at, key, relations, header),
             None => self.labels.forget(at, key),
         }
-        if let Some((place, object)) = entry.collected() {
+        if let Some((place, object)) = entry.collected().filter(|it| it.0.has_records()) {
             let mut payload = collection::payload_head(
                 place,
                 at.slot,
@@ -330,6 +342,10 @@ impl Database {
             return;
         }
         let payload = entry.bytes();
+        assert!(
+            self.omits(at) || entry.collected().is_none(),
+            "the elements of a collection are written before its key"
+        );
         if self.omits(at) {
             self.write_set.note_change(record_key);
         } else if payload.len() > LARGE_BYTES {
@@ -408,6 +424,34 @@ impl Database {
         })
     }
 
+    /// Offers the allocations of the table segment that holds `at`, and of its keys, to `mover`. Tells `note_key` whether each key has
+    /// moved. Returns the first hash of the slot's next segment.
+    pub(crate) fn relocate_segment(
+        &mut self,
+        at: Position,
+        mover: &mut Mover<'_>,
+        mut note_key: impl FnMut(bool),
+    ) -> Option<u32> {
+        let table = self.slots.get_mut(usize::from(at.slot))?;
+        let (entries, next) = table.relocate_segment(at.hash, mover);
+        entries.iter().for_each(Entry::warm_cache);
+        for entry in entries {
+            let (moved_before, old_bytes) = (mover.moved, entry.allocated_bytes());
+            entry.relocate(mover);
+            self.entry_bytes = self.entry_bytes + entry.allocated_bytes() - old_bytes;
+            note_key(mover.moved > moved_before);
+        }
+        next
+    }
+
+    /// Takes over the entries of `received`. This database has none in memory.
+    pub(crate) fn adopt_entries(&mut self, received: Self) {
+        assert_eq!(self.resident, 0, "the entries would be lost");
+        (self.slots, self.resident) = (received.slots, received.resident);
+        (self.expiry, self.field_expiry) = (received.expiry, received.field_expiry);
+        (self.entry_bytes, self.table_bytes) = (received.entry_bytes, received.table_bytes);
+    }
+
     /// Called when a checkpoint is durable. Frees the capacity of an empty write set, and the tables of an empty database.
     pub(crate) fn give_back(&mut self) {
         if self.write_set.len() == 0 {
@@ -428,11 +472,10 @@ impl Database {
         // The flush hides the records of dead collections too.
         self.dead.clear();
         self.unsaved_cold_keys.clear();
-        self.entry_bytes = 0;
-        self.table_bytes = 0;
+        let bytes = std::mem::take(&mut self.entry_bytes) + std::mem::take(&mut self.table_bytes);
         Garbage {
             objects: std::mem::take(&mut self.resident) + self.discarded.len() as u64,
-            _slots: std::mem::take(&mut self.slots),
+            slots: (self.captures).before_flush(std::mem::take(&mut self.slots), bytes),
             _expiry: std::mem::take(&mut self.expiry),
             _field_expiry: std::mem::take(&mut self.field_expiry),
             _write_set: std::mem::take(&mut self.write_set),
@@ -480,7 +523,7 @@ fn head(entry: &Entry, index: LogIndex) -> RecordHeader<'_> {
 #[derive(Default)]
 pub struct Garbage {
     objects: u64,
-    _slots: Vec<SlotTable>,
+    slots: Arc<Vec<SlotTable>>,
     _expiry: ExpiryIndex,
     _field_expiry: ExpiryIndex,
     _write_set: WriteSet,
@@ -501,6 +544,17 @@ impl Garbage {
             _indexes: indexes,
             ..Self::default()
         }
+    }
+
+    /// Frees it. Keys are freed in the order of their addresses, so pages become empty one after the other. In any other order, nearly all
+    /// pages would become empty at the very end, and a thread that serves clients might have to return them all to the system.
+    pub fn free(self) {
+        let tables = Arc::into_inner(self.slots).unwrap_or_default();
+        let mut entries = Vec::with_capacity(tables.iter().map(SlotTable::len).sum());
+        for mut table in tables {
+            table.extract(|_, _| true, |_, entry| entries.push(entry));
+        }
+        entries.sort_unstable_by_key(Entry::address);
     }
 
     /// Garbage that consists of single entries.

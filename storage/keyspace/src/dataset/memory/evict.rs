@@ -9,8 +9,8 @@ use std::cmp::Reverse;
 use storage::ids::{ALL_DB_COUNT, DbIndex, SLOT_COUNT, Slot};
 use storage::random;
 
-use super::database::SlotTable;
 use super::entry::Entry;
+use super::slots::SlotTable;
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::PhysicalDb;

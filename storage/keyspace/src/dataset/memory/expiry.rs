@@ -1,7 +1,7 @@
 //! The keys in memory that expire, earliest first.
 
 use crate::dataset::format::position::Position;
-use crate::types::Multiset;
+use crate::types::{Mover, Multiset};
 
 /// Positions by expiry.
 #[derive(Default)]
@@ -23,6 +23,15 @@ impl ExpiryIndex {
         if was_there {
             self.sum_ms -= u128::from(expire_at_ms);
         }
+    }
+
+    /// See [`Multiset::relocate`].
+    pub(crate) fn relocate(
+        &mut self,
+        after: Option<(u64, Position)>,
+        mover: &mut Mover<'_>,
+    ) -> Option<(u64, Position)> {
+        self.positions.relocate(after, mover)
     }
 
     /// Replaces one expiry of a key by another.

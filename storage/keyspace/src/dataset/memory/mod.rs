@@ -1,6 +1,7 @@
 //! The keys that are in memory.
 
 pub(super) mod access;
+pub(super) mod capture;
 pub(super) mod collection;
 pub(super) mod counts;
 pub(super) mod database;
@@ -10,3 +11,5 @@ pub(super) mod evict;
 pub(super) mod expiry;
 pub(super) mod labels;
 pub(super) mod recent_uses;
+pub(super) mod slots;
+pub(super) mod value_stream;

@@ -8,7 +8,7 @@ use super::parts::Part;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{PhysicalDb, RecordKey};
 use crate::dataset::memory::access::{self, Access};
-use crate::dataset::memory::collection::{ElementRecords, IsCollected};
+use crate::dataset::memory::collection::{ElementRecords, IsCollected, LargeValue};
 use crate::dataset::memory::entry::{BoxedValue, Entry, Flat};
 use crate::dataset::watch::Happened;
 use crate::types::stream::{IdmpWindow, Stream, Trimmed};
@@ -139,6 +139,7 @@ impl Txn<'_> {
         let (dataset, limits) = (&mut *self.dataset, &self.limits);
         let (hasher, scratch) = (&dataset.hasher, &mut dataset.scratch);
         let database = dataset.databases.of_mut(db);
+        let omits = database.omits(at);
         let edited = database.edit(at, key, |entry, write_set, dead| {
             if entry.kind() != C::KIND {
                 return None;
@@ -154,8 +155,14 @@ impl Txn<'_> {
                 db,
                 slot: at.slot,
                 place: entry.collected().map(|(place, _)| place),
+                omits,
             };
-            let was_large = records.place.is_some();
+            let had_records = entry.has_element_records();
+            let is_small = |(_, object): (_, &LargeValue)| object.is_far_below_limit();
+            if omits && had_records && entry.collected().is_some_and(is_small) {
+                // A new incarnation, which has no records.
+                records.begin();
+            }
             let mut value = take::<C>(entry, scratch)?;
             let mut edit =
                 Edit::new(limits, hasher, unix_ms, &mut records).with_expiry_ms(expiry_ms);
@@ -167,7 +174,7 @@ impl Txn<'_> {
                 result,
                 changed,
                 vacant,
-                was_large && entry.collected().is_none(),
+                had_records && !entry.has_element_records(),
             ))
         });
         let (result, changed, vacant, is_flattened) =
@@ -197,6 +204,7 @@ impl Txn<'_> {
         let hasher = &dataset.hasher;
         let database = dataset.databases.of_mut(db);
         let mut records = ElementRecords {
+            omits: database.omits(at),
             write_set: &mut database.write_set,
             dead: &mut database.dead,
             hasher,

@@ -219,6 +219,7 @@ impl Txn<'_> {
             db,
             slot: at.slot,
             place: Some(place),
+            omits: false,
         };
         let mut value = C::from_large(large);
         let mut edit = Edit::new(limits, hasher, unix_ms, &mut records).with_expiry_ms(expiry_ms);
@@ -244,7 +245,7 @@ impl Txn<'_> {
             rest => {
                 records.end();
                 database.write_set.copies.remove(place);
-                database.delete_key(&record_key, expire_at_ms, false);
+                database.delete_key(&record_key, expire_at_ms, true);
                 if let (Parts::Flat(encoding, value), false) = (&rest, is_vacant) {
                     self.write_new_flat(
                         to,
@@ -307,7 +308,7 @@ impl Txn<'_> {
         };
         let database = self.dataset.database_mut(db);
         database.write_set.note_replaced(at, stored.payload.len());
-        database.delete_key(&record_key, stored.expire_at_ms, dead.is_none());
+        database.delete_key(&record_key, stored.expire_at_ms, dead.is_some());
         if let Some(place) = dead {
             database.mark_elements_for_cleanup(place);
         }

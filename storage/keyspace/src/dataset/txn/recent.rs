@@ -125,7 +125,9 @@ impl Txn<'_> {
         let (dataset, limits) = (&mut *self.dataset, &self.limits);
         let (hasher, work) = (&dataset.hasher, &dataset.work);
         let database = dataset.databases.of_mut(db);
+        let mut lacks_records = false;
         let there = database.edit(at, &key, |entry, write_set, dead| {
+            lacks_records = entry.collected().is_some_and(|it| !it.0.has_records());
             let Some((place, object)) = entry.collected_mut() else {
                 return;
             };
@@ -137,11 +139,16 @@ impl Txn<'_> {
                 db,
                 slot: at.slot,
                 place: Some(place),
+                omits: false,
             };
             object.write_unwritten(&mut Edit::new(limits, hasher, now_ms, &mut records));
             work.note_size(at.slot, object);
         });
+        if lacks_records {
+            dataset.record_elements(db, at, &key);
+        }
         if there.is_some() {
+            let database = dataset.databases.of_mut(db);
             database.write_back(&record_key, &key, (index, level), is_new);
         }
     }

@@ -76,7 +76,9 @@ impl Txn<'_> {
         let (old_expire, parts) = match replaced {
             Some((old, parts, gone)) => {
                 if let Some(gone) = gone {
-                    database.note_flattened(&record_key);
+                    if gone.has_element_records() {
+                        database.note_flattened(&record_key);
+                    }
                     database.mark_for_cleanup(&gone);
                     database.discard(gone);
                 }

@@ -162,7 +162,8 @@ impl Txn<'_> {
         let to = TransferDestination { db, at, key };
         let mut entry = entry.rekeyed(key, Access::new(self.now_ms));
         if let Some((_, object)) = entry.collected() {
-            let place = match records {
+            let stays_in_memory = self.dataset.database(db).omits(at) && object.is_ordinary();
+            let place = match records.filter(|_| !stays_in_memory) {
                 Some(records) => self.write_later(records, footprint::at_most(object) as usize, to),
                 None => self.write_now(object, to),
             };
@@ -216,7 +217,7 @@ impl Txn<'_> {
         let elements_stay = db == to.db
             && (at.slot == to.at.slot || self.level() >= level::ELEMENTS_IN_OTHER_SLOTS);
         if let Residence::Disk(outline) = residence {
-            self.delete_name(at, from, outline.expire_at_ms, false);
+            self.delete_name(at, from, outline.expire_at_ms, true);
             if elements_stay {
                 return self.create_cold(to, &outline);
             }
@@ -227,7 +228,7 @@ impl Txn<'_> {
         let Some(entry) = self.dataset.database_mut(db).take(at, from) else {
             return;
         };
-        self.delete_name(at, from, entry.expire_at_ms(), entry.collected().is_none());
+        self.delete_name(at, from, entry.expire_at_ms(), entry.has_element_records());
         let mut entry = entry.rekeyed(to.key, Access::new(self.now_ms));
         if !elements_stay && let Some((old, object)) = entry.collected() {
             let place = self.write_elements(object, old, to);
@@ -238,10 +239,16 @@ impl Txn<'_> {
     }
 
     /// Deletes a key, but not its elements.
-    fn delete_name(&mut self, at: Position, key: &[u8], expire_at_ms: Option<u64>, is_flat: bool) {
+    fn delete_name(
+        &mut self,
+        at: Position,
+        key: &[u8],
+        expire_at_ms: Option<u64>,
+        has_element_records: bool,
+    ) {
         let record_key = self.record_key(self.physical, at, key);
         let database = self.dataset.database_mut(self.physical);
-        database.delete_key(&record_key, expire_at_ms, is_flat);
+        database.delete_key(&record_key, expire_at_ms, has_element_records);
         self.note_change(self.physical, at, key, Happened::Deleted);
     }
 
@@ -312,8 +319,11 @@ impl Txn<'_> {
     }
 
     fn write_now(&mut self, object: &LargeValue, to: TransferDestination<'_>) -> ElementPlace {
-        let place = self.new_place(to);
-        self.put_elements(place, |edit| object.write_all(edit));
+        let omits = self.dataset.database(to.db).omits(to.at) && object.is_ordinary();
+        let place = self.new_place(to).with_records(!omits);
+        if !omits {
+            self.put_elements(place, |edit| object.write_all(edit));
+        }
         place
     }
 
@@ -329,6 +339,7 @@ impl Txn<'_> {
             db: place.db,
             slot: place.slot,
             place: Some(place),
+            omits: false,
         };
         let mut edit = Edit::new(&self.limits, &hasher, self.now_ms, &mut records);
         put(&mut edit);
@@ -372,8 +383,12 @@ impl Txn<'_> {
         }
         let record_key = self.record_key(to.db, to.at, to.key);
         let level = self.level();
+        let lacks_records = entry.collected().is_some_and(|it| !it.0.has_records());
+        self.dataset.database_mut(to.db).insert(to.at, entry);
+        if lacks_records {
+            self.dataset.record_elements(to.db, to.at, to.key);
+        }
         let database = self.dataset.database_mut(to.db);
-        database.insert(to.at, entry);
         database.write_back(&record_key, to.key, (self.index, level), false);
     }
 

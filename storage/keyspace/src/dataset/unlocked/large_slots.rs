@@ -96,8 +96,22 @@ impl WorkLimits {
 
     /// Marks the slot if a collection in memory is large enough to make commands take long.
     pub(crate) fn note_size(&self, slot: u16, object: &LargeValue) {
-        if !self.large_slots.has(slot) && object.work(usize::MAX) >= self.preload_from_elements {
+        if !self.large_slots.has(slot) {
+            self.note_work(slot, object.work(usize::MAX));
+        }
+    }
+
+    /// Like [`Self::note_size`], given the work of going through the collection.
+    pub(crate) fn note_work(&self, slot: u16, work: u64) {
+        if work >= self.preload_from_elements {
             self.large_slots.add(slot);
         }
+    }
+
+    /// Takes over the limits of the data set that this one replaces, and adds its own large slots to that one's.
+    pub(crate) fn succeed(&mut self, before: &Self) {
+        let own = std::mem::replace(self, before.clone()).large_slots;
+        let large = (0..SLOT_COUNT).filter(|slot| own.has(*slot));
+        large.for_each(|slot| self.large_slots.add(slot));
     }
 }

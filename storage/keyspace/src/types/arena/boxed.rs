@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::{Element, length};
+use crate::types::Block;
 
 /// The last element moves to a lower number while fewer than one number in this many is in use.
 const SPARSE_PARTS: usize = 4;
@@ -32,6 +33,13 @@ impl BoxedElements {
 
     pub(super) fn memory_bytes(&self) -> usize {
         self.bytes + size_of_val(&*self.elements) + size_of_val(self.vacant.as_slice())
+    }
+
+    pub(super) fn visit_blocks(&self, visit: &mut dyn FnMut(Block)) {
+        visit(Block::of_vec(&self.elements));
+        for element in self.elements.iter().flatten() {
+            visit(Block::of(&*element.bytes));
+        }
     }
 
     #[inline]

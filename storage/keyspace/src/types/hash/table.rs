@@ -10,8 +10,8 @@ use crate::types::element_table::ElementTable;
 use crate::types::kind::Encoding;
 use crate::types::table::{HashRange, LookupStage};
 use crate::types::{
-    Draw, Elements, Large, Missing, MissingExpiries, Multiset, Size, check_len, count_absent,
-    digest, split_key,
+    Block, Draw, Elements, Large, Missing, MissingExpiries, Multiset, Size, check_len,
+    count_absent, digest, split_key,
 };
 
 /// A large hash.
@@ -419,6 +419,10 @@ impl Large for HashTable {
     #[inline]
     fn warm_cache(&self, step: LookupStage, hash: u32) {
         self.fields.warm_cache(step, hash);
+    }
+
+    fn visit_blocks(&self, visit: &mut dyn FnMut(Block)) {
+        self.fields.visit_blocks(visit);
     }
 
     fn digest(&self) -> u64 {

@@ -14,7 +14,7 @@ use super::names::NameIndex;
 use super::packed::{self, Container};
 use super::paged::{Branch, PAGE_MAX_BYTES, PageRef, Paged};
 use super::{ELEMENT_BYTES, JsonValue, print};
-use crate::types::{Edit, Elements, Encoding, Large, Missing, digest, split_key};
+use crate::types::{Block, Edit, Elements, Encoding, Large, Missing, digest, split_key};
 
 const PAGE: u8 = 0;
 const ARRAY: u8 = 1;
@@ -214,6 +214,12 @@ impl Large for Paged {
             }
         }
         self.first_new_id = self.next_id;
+    }
+
+    fn visit_blocks(&self, visit: &mut dyn FnMut(Block)) {
+        self.pages
+            .values()
+            .for_each(|page| visit(Block::of_vec(page)));
     }
 
     fn digest(&self) -> u64 {

@@ -4,7 +4,7 @@ use storage::Result;
 
 use super::{EMPTY_BYTES, Node, QuickList, id_of};
 use crate::types::listpack::Listpack;
-use crate::types::{Edit, Elements, Encoding, End, Large, Missing, Size, check_len, digest};
+use crate::types::{Block, Edit, Elements, Encoding, End, Large, Missing, Size, check_len, digest};
 
 impl Large for QuickList {
     const ENCODING: Encoding = Encoding::Quicklist;
@@ -86,6 +86,12 @@ impl Large for QuickList {
         if let Some(node) = self.node(id) {
             node.put(edit);
         }
+    }
+
+    fn visit_blocks(&self, visit: &mut dyn FnMut(Block)) {
+        self.nodes
+            .iter()
+            .for_each(|node| visit(node.listpack.block()));
     }
 
     fn digest(&self) -> u64 {

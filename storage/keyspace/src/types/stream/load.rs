@@ -13,7 +13,7 @@ use super::node::Node;
 use super::{DELETED_MAX, NAMED_BYTES, PENDING_BYTES, StreamLog};
 use crate::types::edit::Edit;
 use crate::types::kind::Encoding;
-use crate::types::{Elements, Large, Missing, Size, digest, split_key};
+use crate::types::{Block, Elements, Large, Missing, Size, digest, split_key};
 
 /// The first four bytes of the keys of groups, consumers, pending entries, deleted entries; keys of nodes begin with a zero byte.
 pub(super) const GROUP: u32 = 1 << 24;
@@ -394,6 +394,10 @@ impl Large for StreamLog {
             put_node(node, edit);
         }
         self.forget_deleted(first, edit);
+    }
+
+    fn visit_blocks(&self, visit: &mut dyn FnMut(Block)) {
+        self.nodes.values().for_each(|node| visit(node.block()));
     }
 
     fn digest(&self) -> u64 {

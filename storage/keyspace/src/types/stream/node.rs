@@ -75,6 +75,10 @@ struct Placed<'a> {
 }
 
 impl Node {
+    pub(super) fn block(&self) -> crate::types::Block {
+        self.listpack.block()
+    }
+
     /// A node whose first entry will have this id and these fields.
     pub(super) fn new<'f>(first: StreamId, names: impl ExactSizeIterator<Item = &'f [u8]>) -> Self {
         let mut listpack = Listpack::new();

@@ -12,7 +12,8 @@ use crate::types::kind::Encoding;
 use crate::types::ranked::{self, Member, Ranked, Ranking, order};
 use crate::types::table::{HashRange, LookupStage, TableOrder};
 use crate::types::{
-    Draw, Elements, Large, Missing, MissingScores, Size, check_len, count_absent, digest, split_key,
+    Block, Draw, Elements, Large, Missing, MissingScores, Size, check_len, count_absent, digest,
+    split_key,
 };
 
 /// A large sorted set: a table of members, whose values are their scores, and a tree of their addresses.
@@ -312,6 +313,10 @@ impl Large for ZSetTree {
     #[inline]
     fn warm_cache(&self, step: LookupStage, hash: u32) {
         self.members.warm_cache(step, hash);
+    }
+
+    fn visit_blocks(&self, visit: &mut dyn FnMut(Block)) {
+        self.members.visit_blocks(visit);
     }
 
     fn digest(&self) -> u64 {

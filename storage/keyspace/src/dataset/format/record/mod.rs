@@ -60,6 +60,8 @@ const INCARNATION_BITS: u32 = 21;
 /// The distance between the incarnations of two collections. The odd number in between holds the order records: fields by expiry, or
 /// members by score.
 const INCARNATION_STEP: u64 = 2;
+/// This bit of an incarnation marks a collection whose records are omitted. It is never stored on disk.
+const OMITTED: u64 = 1 << 63;
 /// The length of the time that begins the key of an expiry record.
 pub(crate) const TIME_BYTES: usize = 8;
 /// A flag in an element's value: the full member precedes the payload.
@@ -233,6 +235,22 @@ pub(crate) struct ElementPlace {
 }
 
 impl ElementPlace {
+    /// False if the collection is only in memory: see [`crate::dataset::checkpoint::fill`].
+    #[inline]
+    pub(crate) fn has_records(self) -> bool {
+        self.incarnation.0 & OMITTED == 0
+    }
+
+    /// The same place, with another answer to [`Self::has_records`]. A place that has had records cannot lose them: that needs a new
+    /// incarnation, because a cleanup deletes the old one's records later.
+    pub(crate) fn with_records(self, has_records: bool) -> Self {
+        let bit = if has_records { 0 } else { OMITTED };
+        Self {
+            incarnation: Incarnation(self.incarnation.0 & !OMITTED | bit),
+            ..self
+        }
+    }
+
     /// The start of the engine keys of all elements.
     pub(crate) fn prefix(self) -> ElementsPrefix {
         let [s0, s1] = self.slot.to_be_bytes();

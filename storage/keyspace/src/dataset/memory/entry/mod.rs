@@ -5,6 +5,7 @@
 
 mod packed;
 mod pointer;
+mod relocation;
 
 use std::sync::Arc;
 
@@ -13,7 +14,10 @@ use self::pointer::{Form, Pointer};
 use super::access::Access;
 use super::collection::LargeValue;
 use crate::dataset::format::record::ElementPlace;
-use crate::types::{Collection, Encoding, Hash, HashRef, Kind};
+use crate::types::{Collection, Encoding, Hash, HashRef, Kind, size_class};
+
+/// The allocation of an `Arc<Vec<u8>>`: two counts and the vector.
+const SHARED_VEC_BYTES: usize = size_of::<Vec<u8>>() + 2 * size_of::<usize>();
 
 /// A key with its value. It takes one word in a table.
 pub(crate) struct Entry(Pointer);
@@ -91,6 +95,11 @@ impl Entry {
     #[inline]
     pub(crate) fn warm_cache(&self) {
         self.0.warm_cache();
+    }
+
+    /// Where its first allocation is. Does not read the entry.
+    pub(crate) fn address(&self) -> usize {
+        self.0.address()
     }
 
     /// A copy of a flat entry under another key. `None` for a large collection.
@@ -235,6 +244,13 @@ impl Entry {
             },
             Form::Packed(_) => None,
         }
+    }
+
+    /// Whether the value is a large collection whose elements have records.
+    #[inline]
+    pub(crate) fn has_element_records(&self) -> bool {
+        self.collected()
+            .is_some_and(|(place, _)| place.has_records())
     }
 
     /// A large collection, for writing. `None` for a shared one, which has not changed since it was shared.
@@ -427,7 +443,7 @@ impl Entry {
             Form::Large(large) => {
                 let value = match &large.value {
                     BoxedValue::Flat { bytes, .. } => {
-                        size_of::<Vec<u8>>() + 2 * size_of::<usize>() + bytes.capacity()
+                        SHARED_VEC_BYTES + size_class(bytes.capacity())
                     }
                     BoxedValue::Elements { object, .. } => object.memory_bytes(),
                     BoxedValue::Shared { object, .. } => object.memory_bytes(),

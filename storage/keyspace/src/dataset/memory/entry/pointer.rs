@@ -92,6 +92,10 @@ impl Pointer {
         }
     }
 
+    pub(super) fn address(&self) -> usize {
+        self.split().0.addr()
+    }
+
     /// Prefetches the target, without reading it.
     #[inline]
     pub(super) fn warm_cache(&self) {

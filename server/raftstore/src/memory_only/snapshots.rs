@@ -1,0 +1,48 @@
+//! Orders the snapshots from memory that a leader's witnesses wait for.
+//!
+//! The apply worker begins such a snapshot together with a checkpoint, and Raft sends it at the witness's next heartbeat response. Each serves
+//! one transfer. From its beginning, it makes writes save old values, so it is dropped as soon as no witness waits for it.
+//!
+//! | event during the transfer | result |
+//! |---|---|
+//! | the receiver, the sender or the connection fails | the receiver frees what has arrived, and gets a new snapshot |
+//! | the sender loses its leadership | it keeps sending if the new leader's log continues from the snapshot (`catch_up::transfer`) |
+//! | writes outrun the transfer | they are throttled (`catch_up::throttle`); if that does not help, the transfer starts over |
+//! | a large database is flushed, or the sender saves its keys | the transfer starts over |
+//! | the receiver crashes during the installation, or later | it has the partial checkpoint, and is a witness again |
+
+use raft::{INVALID_INDEX, ProgressState};
+use state_machine::MemoryOnly;
+use storage::ids::LogIndex;
+
+use crate::peer::Peer;
+
+impl Peer {
+    /// Called once a tick. `is_on` says whether this Peer's keys are to be sent from memory.
+    pub(super) fn tend_memory_snapshot(&mut self, shared: &MemoryOnly, is_on: bool) {
+        let requested = self.requested_by_witnesses().filter(|_| is_on);
+        let (storage, applied) = (self.raw.mut_store(), self.applied);
+        storage.send_from_memory(is_on);
+        let state = &mut self.memory_only;
+        state.wakes_worker |= shared.order_snapshot(|source| {
+            let offered = requested.map(|index| storage.offer_from_memory(source, index));
+            if offered.is_none() {
+                storage.take_from_memory(None);
+            }
+            state.snapshot_index = offered.map(|it| it.unwrap_or(applied));
+            offered?.err()
+        });
+    }
+
+    /// The index that a snapshot must reach for all witnesses that wait for one.
+    fn requested_by_witnesses(&self) -> Option<LogIndex> {
+        let waiting = self.raw.raft.prs().iter().filter(|(id, progress)| {
+            self.is_witness(**id)
+                && self.answers(**id)
+                && progress.state != ProgressState::Snapshot
+                && progress.pending_request_snapshot != INVALID_INDEX
+        });
+        let requested = waiting.map(|(_, progress)| progress.pending_request_snapshot);
+        requested.max().map(LogIndex)
+    }
+}
