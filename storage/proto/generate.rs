@@ -22,6 +22,7 @@ fn main() -> anyhow::Result<()> {
         .btree_map(["."])
         // What few requests have: a request is moved several times on its way into an entry.
         .boxed(".tinykv.command.RequestHeader.series")
+        .boxed(".tinykv.command.RaftCmdRequest.definitions")
         .boxed(".tinykv.command.Request.membership")
         .boxed(".tinykv.command.Request.transaction")
         .boxed(".tinykv.command.Request.pause_change")

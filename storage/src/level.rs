@@ -274,8 +274,11 @@ pub const EXACT_PERMISSIONS: Level = Level(17);
 /// is not affected.
 pub const MEMORY_SNAPSHOTS: Level = Level(17);
 
-/// From here on a Reset carries the scripts, functions and search definitions, and witnesses execute the commands that change them.
+/// From here on a Reset carries the functions and search definitions, and witnesses execute the commands that change them.
 pub const KEPT_DEFINITIONS: Level = Level(17);
+
+/// From here on a leader sends LFU counters to its followers. Execution is not affected.
+pub const SHARED_FREQUENCIES: Level = Level(17);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

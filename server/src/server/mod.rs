@@ -20,7 +20,7 @@ use base::process::supervisor;
 use node::client;
 use node::region::cold_expiry;
 use node::services::registry::Registry;
-use node::services::{Shared, cache, events, settings, users};
+use node::services::{Shared, cache, defrag, events, resets, settings, users};
 use node::store::StopMode;
 use ops::cluster::identity::Identity;
 use ops::cluster::repair::{self, Repair};
@@ -155,6 +155,8 @@ fn begin_upkeep(shared: &Arc<Shared>) {
     tokio::spawn(reload::at_hangup(Arc::clone(shared)));
     tokio::spawn(repair::report_damaged_data(Arc::clone(shared)));
     tokio::spawn(events::serve(Arc::clone(shared)));
+    tokio::spawn(defrag::run(Arc::clone(shared)));
+    tokio::spawn(resets::close_script_clients(Arc::clone(shared)));
     tokio::spawn(shared.regions.clone().coordinate());
     tokio::spawn(settings::follow(Arc::clone(shared)));
     tokio::spawn(settings::compare(Arc::clone(shared)));

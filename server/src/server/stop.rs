@@ -57,14 +57,19 @@ pub(super) async fn until_requested(shared: &Shared) -> anyhow::Result<StopMode>
         return Ok(how);
     }
     let saved = async {
+        // A save would abandon the snapshot from memory that the other nodes wait for.
+        until_copied(root).await;
+        if let Err(reason) = root.check_room_for_keys() {
+            return tracing::warn!(
+                "{reason}. This node stops without them, and gets them from another node when it starts again"
+            );
+        }
         // They must stay saved until the process ends.
         std::mem::forget(root.save_keys().await);
         if root.checkpoint().await.is_ok() && !root.is_witness() {
             tracing::info!("all keys are saved");
         }
-        while has_only_copy(root) {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        until_copied(root).await;
     };
     Ok(tokio::select! {
         () = saved => how,
@@ -72,6 +77,12 @@ pub(super) async fn until_requested(shared: &Shared) -> anyhow::Result<StopMode>
         never = supervisor::report_progress(&settings, || Some(progress(root))) => match never {},
         _ = stop.wait_for(|stop| *stop == StopMode::Now) => StopMode::Now,
     })
+}
+
+async fn until_copied(region: &Region) {
+    while has_only_copy(region) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Whether this node leads, and all voters that answer wait for its snapshot. Without it they would go on empty.
@@ -87,7 +98,7 @@ fn has_only_copy(region: &Region) -> bool {
 fn progress(region: &Region) -> String {
     let percent = match region.memory_only().keys {
         KeyState::Saving { percent } => percent.min(99),
-        KeyState::Disk if has_only_copy(region) => {
+        KeyState::Disk | KeyState::Memory if has_only_copy(region) => {
             return "sending the keys to another node before the stop".to_owned();
         }
         KeyState::Disk => 99,

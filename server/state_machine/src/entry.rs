@@ -78,12 +78,7 @@ impl Machine {
             return Ok(());
         };
         if entry.resets {
-            return self.reset(
-                dataset,
-                index,
-                term,
-                entry.header.as_ref().map_or(0, |it| it.now_ms),
-            );
+            return self.reset(dataset, index, term, entry);
         }
         if dataset.is_witness() {
             return self.skip(dataset, index, term, Some(entry));

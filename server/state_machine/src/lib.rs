@@ -18,6 +18,7 @@
 //! | `memory`, [`preparation`] | Memory limits and disk reads; speculative execution of long writes |
 //! | `cross_region` | Cross-Region transactions: their execution on a private dataset, and the steps of their commit |
 //! | `memory_only` | Memory-only mode: recovering replicas (*witnesses* in the code), and the Reset after a majority has lost its keys |
+//! | `definitions` | How functions and search indexes survive a Reset |
 //! | `admin` | Entries that change how the Region operates: pauses, settings, users, REPLICAOF and sharding |
 
 pub mod backlog;
@@ -28,6 +29,7 @@ pub mod waits;
 mod admin;
 mod call;
 mod cross_region;
+mod definitions;
 mod entry;
 mod events;
 mod memory;

@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use keyspace::dataset::{Capture, Checkpoint, Dataset, RECORD_FORMAT};
 use parking_lot::{Mutex, RwLock};
 use storage::ids::{LogIndex, Term};
-use storage::level::Level;
 use storage::proto::command::RaftCmdRequest;
 use storage::snapshot::{CHUNK_BYTES, SnapshotSource, ValueSource, ValueStep};
+use tokio::sync::watch;
 
-use crate::{Machine, RequestKind};
+use crate::{Machine, definitions};
 
 /// Where a replica has its keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -69,6 +69,7 @@ pub struct MemoryOnly {
     guards: AtomicUsize,
     awaited_index: AtomicU64,
     snapshot: Mutex<SnapshotOrder>,
+    resets: watch::Sender<u64>,
 }
 
 /// How the Peer gets a snapshot from memory from the apply worker.
@@ -115,6 +116,11 @@ impl MemoryOnly {
     /// The state as of the last entry, or of the last step of a fill.
     pub fn status(&self) -> MemoryOnlyStatus {
         *self.status.lock()
+    }
+
+    /// Follows [`MemoryOnlyStatus::resets`].
+    pub fn subscribe_resets(&self) -> watch::Receiver<u64> {
+        self.resets.subscribe()
     }
 
     /// Whether the memory has lost its keys. Check it after a read that no lease covers.
@@ -175,6 +181,8 @@ impl MemoryOnly {
     pub(crate) fn note(&self, dataset: &Dataset) {
         self.is_witness.store(dataset.is_witness(), SeqCst);
         *self.status.lock() = status_of(dataset);
+        let resets = dataset.apply_state().resets;
+        (self.resets).send_if_modified(|known| std::mem::replace(known, resets) != resets);
     }
 }
 
@@ -261,24 +269,16 @@ impl Machine {
         let entry = entry.unwrap_or(&stub);
         // The entry may hold requests that this node has forwarded.
         self.pending_requests.forget();
-        let mut has_changed = !dataset.is_witness();
-        let mut txn = dataset.begin(
-            index,
-            term,
-            entry.header.as_ref().map_or(0, |it| it.now_ms),
-            0,
-        );
-        txn.raise_level(Level(entry.raise_level))?;
-        for request in &entry.requests {
-            match RequestKind::of(request) {
-                RequestKind::Users(change) => _ = txn.replace_users(change.version, &change.table),
-                RequestKind::Settings(changes) => txn.change_settings(changes),
-                _ => continue,
-            }
-            has_changed = true;
-        }
-        drop(txn);
+        let kept = RaftCmdRequest {
+            header: entry.header.clone(),
+            raise_level: entry.raise_level,
+            requests: definitions::for_witnesses(&entry.requests)?,
+            ..RaftCmdRequest::default()
+        };
+        let has_changed = !dataset.is_witness() || !kept.requests.is_empty();
         dataset.lose_keys();
+        self.execute(dataset, index, term, &kept, None)?;
+        dataset.forget_changes();
         entry
             .memory_only
             .inspect(|is_on| self.set_memory_only(dataset, *is_on));
@@ -307,13 +307,20 @@ impl Machine {
         dataset: &mut Dataset,
         index: LogIndex,
         term: Term,
-        now_ms: u64,
+        entry: &RaftCmdRequest,
     ) -> storage::Result<()> {
+        let kept = match entry.definitions {
+            Some(_) => "Members, users, settings, functions and search indexes",
+            None => "Members, users and settings",
+        };
         tracing::warn!(
             "all keys are lost, because a majority of the nodes has lost its memory. The cluster goes on empty, from log index {index}. \
-             Members, users and settings are kept. The logs of the nodes show which ones had crashed or were away"
+             {kept} are kept. The logs of the nodes show which ones had crashed or were away"
         );
-        dataset.reset(index, term, now_ms);
+        let now_ms = entry.header.as_ref().map_or(0, |it| it.now_ms);
+        dataset.reset(index, now_ms, entry.definitions.as_deref())?;
+        self.execute(dataset, index, term, entry, None)?;
+        dataset.forget_changes();
         self.note_cold(dataset);
         self.note_replaced(dataset)
     }

@@ -236,6 +236,9 @@ pub struct Request {
     /// its blocked client takes nothing, and is answered when there is something; never in the log
     #[prost(bool, tag = "93")]
     pub only_looks: bool,
+    /// of functions or search: with memory-only it is stored whole, and witnesses execute those commands
+    #[prost(bool, tag = "103")]
+    pub changes_definitions: bool,
     /// CLIENT IMPORT-SOURCE: its writes see expired keys and fields
     #[prost(bool, tag = "94")]
     pub imports: bool,
@@ -571,9 +574,14 @@ pub struct RaftCmdRequest {
     /// the mode begins or ends. If set, the entry has nothing else
     #[prost(bool, optional, tag = "6")]
     pub memory_only: ::core::option::Option<bool>,
-    /// a majority has lost its keys, so all replicas begin empty. If set, the entry has nothing else
+    /// a majority has lost its keys, so all replicas begin empty. If set, the entry has only the next field and requests
     #[prost(bool, tag = "7")]
     pub resets: bool,
+    /// with `resets`: the functions, search indexes and words to keep. The requests then change them
+    #[prost(message, optional, boxed, tag = "8")]
+    pub definitions: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::shard::Catalog>,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResponseHeader {

@@ -164,6 +164,7 @@ pub const SECTIONS: &[DirectiveSection] = &[
     DirectiveSection::new("Process", PROCESS),
     DirectiveSection::new("Durability", DURABILITY),
     DirectiveSection::new("Memory", memory::ROWS),
+    DirectiveSection::new("Defragmentation", super::defrag::ROWS),
     DirectiveSection::new("Collections and scripts", collections::ROWS),
     DirectiveSection::new("Search", super::search::ROWS),
     DirectiveSection::new("Time series", super::series::ROWS),

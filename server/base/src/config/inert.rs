@@ -91,14 +91,10 @@ const fn at_start(name: &'static str, default: &'static str) -> Directive {
 /// The rows, with Redis's defaults. Only `search-on-*` differ: `fail` is what happens here.
 #[rustfmt::skip]
 pub static ROWS: &[Directive] = &[
-    row("active-defrag-cycle-max", "25", Int(1, 99)),
     row("active-defrag-cycle-min", "1", Int(1, 99)),
-    row("active-defrag-ignore-bytes", "104857600", Memory),
     row("active-defrag-max-scan-fields", "1000", Int(1, LONG)),
-    row("active-defrag-threshold-lower", "10", Int(0, 1000)),
     row("active-defrag-threshold-upper", "100", Int(0, 1000)),
     row("active-expire-effort", "1", Int(1, 10)),
-    row("activedefrag", "no", Bool),
     row("activerehashing", "yes", Bool),
     at_start("always-show-logo", "no"),
     row("aof-load-truncated", "yes", Bool),
@@ -253,13 +249,13 @@ mod tests {
         let config = Config::default();
         config
             .set(&[
-                ("active-defrag-ignore-bytes", "2mb"),
+                ("auto-aof-rewrite-min-size", "2mb"),
                 ("SLAVE-lazy-flush", "YES"),
             ])
             .expect("kept");
         let value = |name| config.get(&[name], |_| false).remove(0).1;
         assert_eq!(
-            ["active-defrag-ignore-bytes", "replica-lazy-flush"].map(value),
+            ["auto-aof-rewrite-min-size", "replica-lazy-flush"].map(value),
             ["2097152", "yes"]
         );
         for (name, wrong, reason) in [

@@ -9,7 +9,7 @@
 //!
 //! | module | what it holds |
 //! |---|---|
-//! | [`directives`], [`memory`], [`collections`], [`search`], [`series`], [`stats`], [`replication`], [`backup`], [`tls`], [`sharding`], `cluster` | the rows |
+//! | [`directives`], [`memory`], [`defrag`], [`collections`], [`search`], [`series`], [`stats`], [`replication`], [`backup`], [`tls`], [`sharding`], `cluster` | the rows |
 //! | `users` | the rows about users; `user` lines |
 //! | `fields` | macros that tie a row to its field of [`Settings`] |
 //! | [`accepted`], [`inert`] | rows that have no effect |
@@ -36,6 +36,7 @@ pub mod backup;
 pub mod clients_limit;
 mod cluster;
 pub mod collections;
+pub mod defrag;
 pub mod directives;
 mod disposable;
 pub mod document;

@@ -18,6 +18,7 @@ use super::accepted::AcceptedValues;
 use super::announce::EndpointType;
 use super::backup::BackupSettings;
 use super::clients_limit::ClientsLimit;
+use super::defrag::DefragSettings;
 use super::directives;
 use super::key_events::KeyEvents;
 use super::kind::Choice;
@@ -116,6 +117,7 @@ pub struct Settings {
     pub tracking_table_max_keys: u64,
     pub lfu_log_factor: u32,
     pub lfu_decay_minutes: u32,
+    pub defrag: DefragSettings,
     pub block_cache_size_bytes: u64,
     pub limits: Limits,
     pub search: search::Settings,
@@ -418,6 +420,7 @@ impl Settings {
             maxmemory_clients: ClientsLimit::default(),
             tracking_table_max_keys: 1_000_000,
             lfu_log_factor: 10,
+            defrag: DefragSettings::default(),
             lfu_decay_minutes: 1,
             block_cache_size_bytes: 0,
             limits: Limits::default(),

@@ -86,6 +86,8 @@ pub struct Client {
     pub is_readonly: AtomicBool,
     /// MONITOR.
     pub is_monitor: AtomicBool,
+    /// It has sent a command about scripts or functions.
+    pub uses_scripts: AtomicBool,
     /// It waits for messages, so `timeout` does not close it however long it is silent.
     pub listens: AtomicBool,
     /// Its command waits, and CLIENT UNBLOCK cannot release it: during CLIENT PAUSE, or in a command such as WAIT.
@@ -223,6 +225,7 @@ impl Client {
             imports: AtomicBool::new(false),
             is_readonly: AtomicBool::new(false),
             is_monitor: AtomicBool::new(false),
+            uses_scripts: AtomicBool::new(false),
             listens: AtomicBool::new(false),
             is_held: AtomicBool::new(false),
             redirects: AtomicBool::new(false),

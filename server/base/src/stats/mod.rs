@@ -18,6 +18,7 @@
 
 pub mod command_log;
 mod counts;
+mod defrag;
 mod disk_reads;
 pub mod events;
 mod histogram;
@@ -37,6 +38,7 @@ use storage::engine::lsm::{ReadTimer, Stopwatch};
 
 pub use command_log::CommandLog;
 pub use counts::{BatchKind, BatchTime, CommandCounts, CommandTimes, ExecutedCommand, Latencies};
+pub use defrag::DefragStats;
 pub use disk_reads::DiskReads;
 pub use events::LatencyEvent;
 pub use histogram::Histogram;
@@ -66,6 +68,8 @@ pub struct Stats {
     pub history: LoadHistory,
     /// How long reads of records have taken lately.
     pub disk_reads: DiskReads,
+    /// Defragmentation.
+    pub defrag: DefragStats,
     /// Objects that the checkpoint thread is about to free.
     pub objects_to_free: AtomicU64,
     /// Objects that the checkpoint thread has freed.
@@ -97,6 +101,7 @@ impl Stats {
     /// CONFIG RESETSTAT. As in Redis, the command logs and the events have their own RESET.
     pub fn reset(&self) {
         self.counts.reset_commands();
+        self.defrag.reset();
         self.objects_freed.store(0, Ordering::Relaxed);
         self.hold_waits.store(0, Ordering::Relaxed);
     }

@@ -1,6 +1,8 @@
 //! The chain of checks before every command. Clients can observe their order, which is Redis's (`processCommand`). An unknown command is
 //! reported first, then a wrong number of arguments, then a missing password, then a missing permission.
 
+use std::sync::atomic::Ordering;
+
 use base::session::{Multi, Session};
 use commands::error::{CommandError, CommandResult};
 use commands::spec::{Flags, Group};
@@ -57,6 +59,9 @@ fn check_command(entry: &RegistryEntry, shared: &Shared, session: &Session) -> C
     fresh(entry, shared, session)?;
     loading(entry, shared)?;
     busy(entry, shared)?;
+    if entry.spec.group == Group::Scripting {
+        session.client.uses_scripts.store(true, Ordering::Relaxed);
+    }
     monitoring(entry, session)
 }
 

@@ -48,6 +48,10 @@ pub struct BatchProperties {
     pub follows_links: bool,
     /// A command counts keys.
     pub counts_keys: bool,
+    /// A command changes functions or search definitions.
+    pub changes_definitions: bool,
+    /// A command flushes or swaps databases.
+    pub displaces_indexes: bool,
     /// The reply to a command differs between replicas.
     pub is_local: bool,
     /// There is only one command, and it reads one key.
@@ -66,6 +70,8 @@ impl BatchProperties {
         uses_index: false,
         follows_links: false,
         counts_keys: false,
+        changes_definitions: false,
+        displaces_indexes: false,
         is_local: false,
         is_of_one_key: false,
     };
@@ -96,6 +102,8 @@ impl BatchProperties {
             uses_index: self.uses_index || more.uses_index,
             follows_links: self.follows_links || more.follows_links,
             counts_keys: self.counts_keys || more.counts_keys,
+            changes_definitions: self.changes_definitions || more.changes_definitions,
+            displaces_indexes: self.displaces_indexes || more.displaces_indexes,
             is_local: self.is_local || more.is_local,
             is_of_one_key: self.commands == 0 && more.is_of_one_key,
         };
@@ -113,6 +121,8 @@ impl BatchProperties {
         self.uses_index |= call.uses_index();
         self.follows_links |= call.command.uses_links(call.args);
         self.counts_keys |= call.command.traits.counts_keys;
+        self.changes_definitions |= call.changes_definitions();
+        self.displaces_indexes |= call.displaces_indexes();
         self.is_local |= call.command.traits.is_local;
         self.is_of_one_key =
             self.commands == 1 && !self.writes && call.command.has_one_key(call.args);

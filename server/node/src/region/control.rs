@@ -5,7 +5,7 @@ use std::time::Duration;
 use commands::error::CommandResult;
 use keyspace::dataset::{Dataset, RECORD_FORMAT};
 use raftstore::{Error, LogPin};
-use state_machine::SaveGuard;
+use state_machine::{KeyState, SaveGuard};
 use storage::ids::{LogIndex, StoreId, Term};
 use storage::peer_storage::is_stub;
 use storage::peer_storage::read::{is_truncated, stored_entries};
@@ -20,6 +20,23 @@ impl Region {
     /// Makes everything applied so far durable in the kv engine. Returns the index of the checkpoint.
     pub fn checkpoint(&self) -> ResponseFuture<LogIndex> {
         ResponseFuture::of(Error::Stopped, |done| self.router.checkpoint(done))
+    }
+
+    /// With `memory-only`, checks that the disk has room for [`Self::save_keys`]. The error says how much is missing. A save that fills
+    /// the disk would stop all writes, and would keep the node from installing a snapshot.
+    pub fn check_room_for_keys(&self) -> Result<(), String> {
+        let (needed, free) = (
+            self.memory().data_bytes(),
+            self.store.reserve.headroom_bytes(),
+        );
+        match self.memory_only().keys == KeyState::Memory && needed > free {
+            true => Err(format!(
+                "the disk has no room for the keys: they need about {} MB, and {} MB are free",
+                needed.div_ceil(1 << 20),
+                free >> 20
+            )),
+            false => Ok(()),
+        }
     }
 
     /// Ready when a [`Self::checkpoint`] would have all keys, or when they are lost. That lasts as long as the guard. Without `memory-only`

@@ -6,8 +6,9 @@
 //!
 //! A cache with `maxdisk` also evicts for the memory of its search indexes. [`Evictor`] chooses the keys for all three limits.
 //!
-//! In a placed Region, a follower's node may have more data than the leader's. It then reports its excess to the leader. The leader
-//! evicts for it, or refuses writes for as long as a follower above `maxdisk` keeps reporting that nothing may be evicted.
+//! In a placed Region, a follower's node may have more data than the leader's. Any follower may have a lower limit, if its process is about to
+//! run out of memory. It then reports its excess to the leader. The leader evicts for it, or refuses writes for as long as the follower keeps
+//! reporting that nothing may be evicted.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -77,19 +78,26 @@ impl Region {
         self.machine.pressure().is_over()
     }
 
+    /// Whether the data must shrink below `maxmemory`, because the process is about to run out of memory.
+    pub fn is_over_reduced_limit(&self) -> bool {
+        self.machine.pressure().is_over_reduced_limit()
+    }
+
     /// What the leader should do for this follower: evict some bytes, or refuse writes.
     pub fn excess(&self) -> Option<Excess> {
-        if !self.is_placed() {
+        let pressure = self.machine.pressure();
+        let is_reduced = pressure.is_over_reduced_limit();
+        if !self.is_placed() && !is_reduced {
             return None;
         }
-        let (executed, pressure) = (self.events().executed().get(), self.machine.pressure());
+        let executed = self.events().executed().get();
         let maxdisk = self.store.config.load().maxdisk_bytes;
         let bytes = match maxdisk {
             0 => pressure.bytes_to_evict(),
             _ => pressure.bytes_to_evict().min(maxdisk.div_ceil(ASKED_PARTS)),
         };
-        let is_full = pressure.is_full_here() && maxdisk > 0;
-        let bytes = if is_full || pressure.is_far_over() {
+        let is_full = pressure.is_full_here() && (maxdisk > 0 || is_reduced);
+        let bytes = if is_full || is_reduced || pressure.is_far_over() {
             bytes
         } else {
             0

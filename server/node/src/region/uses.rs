@@ -11,8 +11,11 @@
 //! | from memory, without LFU | each key's first use in a second, and that sample |
 //! | with LFU, from the disk, or by a policy that the follower lacks | all |
 //!
-//! Uses are statistics, and are not sent twice. Those of one interval are lost when this node or the leader goes. A new leader knows
-//! all writes, and the reads of its own clients.
+//! With LFU, the leader in turn sends the counters of frequently used keys to its followers whenever they rise. The counters are logarithmic,
+//! so that is rare. A new leader then does not mistake those keys for unused ones.
+//!
+//! Uses are statistics, and are not sent twice. Those of one interval are lost when this node or the leader goes. Under the other policies, a
+//! new leader knows all writes, and the reads of its own clients.
 
 use std::collections::HashMap;
 use std::num::NonZeroU8;
@@ -27,6 +30,7 @@ use os::logging::Recurring;
 use parking_lot::Mutex;
 use state_machine::framing;
 use storage::ids::{DB_COUNT, DbIndex};
+use storage::level::SHARED_FREQUENCIES;
 use storage::proto::command::Request;
 use tokio::sync::Notify;
 
@@ -64,7 +68,13 @@ const KEYS_PER_LOCK: usize = 256;
 /// The first command of a request. It is no data command, so an older version refuses the request.
 const USES: &[u8] = b"uses";
 
+/// The same for the leader's counters.
+const FREQUENCIES: &[u8] = b"frequencies";
+
 static DROPPED: Recurring = Recurring::new();
+
+/// A number for each key: its uses, or its counter.
+type Counts = HashMap<UsedKey, u16>;
 
 /// A key in its database.
 pub(super) type UsedKey = (DbIndex, Box<[u8]>);
@@ -73,6 +83,8 @@ pub(super) type UsedKey = (DbIndex, Box<[u8]>);
 #[derive(Debug, Default)]
 pub(super) struct Uses {
     follows: AtomicBool,
+    /// Whether this node leads, and sends its counters to followers.
+    shares: AtomicBool,
     /// A key's first use in this many seconds is recorded. 0 means all uses.
     first_in_seconds: AtomicU8,
     gathered: Mutex<GatheredUses>,
@@ -81,7 +93,7 @@ pub(super) struct Uses {
 
 #[derive(Debug, Default)]
 struct GatheredUses {
-    times: HashMap<UsedKey, u16>,
+    times: Counts,
     bytes: usize,
     dropped: u64,
 }
@@ -91,7 +103,10 @@ impl Uses {
     #[inline]
     pub(super) fn to_note(&self, random: impl FnOnce() -> u64) -> (NotedUses, u16) {
         if !self.follows.load(Ordering::Relaxed) {
-            return (NotedUses::None, 1);
+            return match self.shares.load(Ordering::Relaxed) {
+                true => (NotedUses::Raising, 0),
+                false => (NotedUses::None, 1),
+            };
         }
         match NonZeroU8::new(self.first_in_seconds.load(Ordering::Relaxed)) {
             None => (NotedUses::All, 1),
@@ -100,7 +115,7 @@ impl Uses {
         }
     }
 
-    /// Notes `weight` uses for each of these keys.
+    /// Notes `weight` uses for each of these keys. With 0 the uses are counted already, and the keys' counters are to be shared.
     #[cold]
     pub(super) fn note(&self, used: Vec<UsedKey>, weight: u16) {
         let gathered = &mut *self.gathered.lock();
@@ -130,6 +145,7 @@ pub(super) async fn serve(region: Arc<Region>) {
         let may_evict = leader_evicts || evicts(&region);
         let follows = leader != Some(region.store.id);
         uses.follows.store(follows, Ordering::Relaxed);
+        (uses.shares).store(!follows && shares_frequencies(&region), Ordering::Relaxed);
         let seconds = match may_evict {
             true if evicts_by_last_use(&region) => 1,
             true => 0,
@@ -156,18 +172,15 @@ pub(super) async fn serve(region: Arc<Region>) {
         let asks_policy = !may_evict && !region.shard().slots().is_empty();
         match other {
             Some(leader) if asks_policy || !gathered.times.is_empty() => {
-                let mut request = request(&gathered);
-                if region.is_sharded() {
-                    request.region = region.id().get();
-                }
-                let report = REPORT_USES.with(request);
+                let report = REPORT_USES.with(request(&region, USES, &gathered.times));
                 let sent = report.call(&region.store, leader);
                 if let Ok(Ok(evicts)) = tokio::time::timeout(TIMEOUT, sent).await {
                     leader_evicts = evicts;
                 }
             }
             None if !gathered.times.is_empty() => {
-                count(&region, request(&gathered).commands).await;
+                count(&region, commands(USES, &gathered.times)).await;
+                share_frequencies(&region, gathered.times).await;
             }
             _ => {}
         }
@@ -185,20 +198,73 @@ fn evicts_by_last_use(region: &Region) -> bool {
     policy.evicts() && !policy.is_lfu() && config.maxdisk_bytes == 0
 }
 
-/// [`USES`], then one command for each key: its database, its uses as `u16` in little endian, and its name.
-fn request(gathered: &GatheredUses) -> Request {
-    let mut commands = BytesMut::with_capacity(gathered.bytes);
-    framing::push(&mut commands, &[USES]);
-    for ((db, key), times) in &gathered.times {
-        framing::push(&mut commands, &[&[db.get()], &times.to_le_bytes(), key]);
+/// With `maxdisk`, eviction does not use the counters.
+fn shares_frequencies(region: &Region) -> bool {
+    let config = region.store.config.load();
+    config.maxmemory_policy.is_lfu()
+        && config.maxdisk_bytes == 0
+        && region.store.transport().is_some()
+        && region.machine.has_level(SHARED_FREQUENCIES)
+}
+
+/// Sends the present counters of these keys to the followers.
+async fn share_frequencies(region: &Arc<Region>, keys: Counts) {
+    if !region.uses.shares.load(Ordering::Relaxed) {
+        return;
     }
+    let (reader, keys) = (Arc::clone(region), Vec::from_iter(keys.into_keys()));
+    // It waits for the lock.
+    let read = tokio::task::spawn_blocking(move || {
+        let mut counters = Counts::new();
+        for some in keys.chunks(KEYS_PER_LOCK) {
+            let (dataset, now_ms) = (reader.memory(), reader.store.time.now_ms());
+            let counter = |key: &UsedKey| {
+                Some((
+                    key.clone(),
+                    dataset.frequency(key.0, &key.1, now_ms)?.into(),
+                ))
+            };
+            counters.extend(some.iter().filter_map(counter));
+        }
+        counters
+    });
+    let report = REPORT_USES.with(request(
+        region,
+        FREQUENCIES,
+        &read.await.unwrap_or_default(),
+    ));
+    let (status, own) = (region.status(), &region.store);
+    let followers = status
+        .peers
+        .iter()
+        .filter(|it| it.active && it.voter && it.store != own.id);
+    let followers = Vec::from_iter(followers.map(|it| it.store));
+    report.call_each(own, &followers, Some(TIMEOUT)).await;
+}
+
+fn request(region: &Region, kind: &[u8], counts: &Counts) -> Request {
     Request {
-        commands: commands.freeze(),
+        commands: commands(kind, counts),
+        region: if region.is_sharded() {
+            region.id().get()
+        } else {
+            0
+        },
         ..Request::default()
     }
 }
 
-/// The database, the key and the uses in one command of a [`request`].
+/// `kind`, then one command for each key: its database, its number as `u16` in little endian, and its name.
+fn commands(kind: &[u8], counts: &Counts) -> Bytes {
+    let mut commands = BytesMut::new();
+    framing::push(&mut commands, &[kind]);
+    for ((db, key), count) in counts {
+        framing::push(&mut commands, &[&[db.get()], &count.to_le_bytes(), key]);
+    }
+    commands.freeze()
+}
+
+/// The database, the key and the number in one of the [`commands`].
 fn decode(args: framing::Arguments<'_>) -> Option<(DbIndex, &[u8], u16)> {
     match args[..] {
         [&[db], &[low, high], key] if db < DB_COUNT => {
@@ -209,7 +275,7 @@ fn decode(args: framing::Arguments<'_>) -> Option<(DbIndex, &[u8], u16)> {
 }
 
 impl Region {
-    /// Counts the uses that another node sends. Returns whether this node wants more.
+    /// Counts the uses that another node sends, or takes over its counters. Returns whether this node wants more.
     pub async fn count_uses(self: Arc<Self>, request: Request) -> bool {
         count(&self, request.commands).await;
         evicts(&self)
@@ -227,6 +293,9 @@ async fn count(region: &Arc<Region>, commands: Bytes) {
             .flatten()
             .filter_map(decode)
             .collect();
+        let kind = framing::iter(&commands).flatten().next();
+        let are_counters = kind.is_some_and(|args| args[..] == [FREQUENCIES]);
+        let mut raised = Vec::new();
         for some in uses.chunks(KEYS_PER_LOCK) {
             let (dataset, now_ms) = (region.memory(), region.store.time.now_ms());
             for window in some.chunks(WARM_KEYS) {
@@ -234,9 +303,16 @@ async fn count(region: &Arc<Region>, commands: Bytes) {
                 let view = dataset.view(window[0].0, now_ms);
                 view.warm(window.iter().map(|(_, key, _)| *key));
                 for &(db, key, times) in window {
-                    dataset.count_uses(db, key, times, now_ms, region.store.random());
+                    if are_counters {
+                        dataset.raise_frequency(db, key, times as u8, now_ms);
+                    } else if dataset.count_uses(db, key, times, now_ms, region.store.random()) {
+                        raised.push((db, key.into()));
+                    }
                 }
             }
+        }
+        if region.uses.shares.load(Ordering::Relaxed) {
+            region.uses.note(raised, 0);
         }
     });
     // It fails when the process ends.
@@ -254,7 +330,11 @@ mod tests {
 
     #[test]
     fn an_older_version_refuses_reports_of_key_accesses() {
-        assert!(BatchProperties::of(&request(&GatheredUses::default())).is_err());
+        let request = Request {
+            commands: commands(USES, &Counts::new()),
+            ..Request::default()
+        };
+        assert!(BatchProperties::of(&request).is_err());
     }
 
     #[test]

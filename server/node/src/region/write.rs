@@ -9,7 +9,7 @@ use std::sync::Arc;
 use os::mailbox::{Mailbox, ReplyReceiver};
 use prost::Message;
 use raftstore::{Error, Proposal, Result};
-use storage::level::MAXDISK;
+use storage::level::{KEPT_DEFINITIONS, MAXDISK};
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{Lack, RaftCmdResponse, Request, RequestHeader};
 use storage::shard::commit::step_of;
@@ -66,7 +66,7 @@ impl Region {
         header: Option<Box<RequestHeader>>,
         mut request: Request,
     ) -> ReplyReceiver<Result<RaftCmdResponse>> {
-        self.note_lack(properties, &mut request);
+        self.annotate(properties, &mut request);
         let (reply_sender, answer) = ANSWERS.with(Mailbox::expect);
         let callback = Box::new(move |outcome| reply_sender.send(outcome));
         gather::propose(
@@ -80,7 +80,7 @@ impl Region {
     /// Admits and proposes a write from any thread, without waiting. The callback gets the outcome, even if the client has gone.
     pub fn submit(self: &Arc<Self>, properties: BatchProperties, mut proposal: Proposal) {
         if may_propose(self, properties, &proposal.request) {
-            self.note_lack(properties, &mut proposal.request);
+            self.annotate(properties, &mut proposal.request);
             return self.router.propose(proposal);
         }
         let region = Arc::clone(self);
@@ -91,7 +91,7 @@ impl Region {
                 return callback(replies.map(response_of));
             }
             let (mut request, admission) = run.into_request(&mut header);
-            region.note_lack(properties, &mut request);
+            region.annotate(properties, &mut request);
             let callback = Box::new(move |result| {
                 drop(admission);
                 callback(result);
@@ -105,11 +105,23 @@ impl Region {
     /// Proposes the server's own request, after earlier proposals and without admission.
     pub fn propose(&self, mut request: Request) -> ResponseFuture<RaftCmdResponse> {
         let header = header_of(&mut request);
-        self.note_lack(BatchProperties::ADMIN, &mut request);
+        self.annotate(BatchProperties::ADMIN, &mut request);
         ResponseFuture::of(Error::StaleCommand, |callback| {
             self.router
                 .propose(Proposal::new(header, request, callback));
         })
+    }
+
+    /// Adds to a request what only the leader knows.
+    #[inline]
+    fn annotate(&self, properties: BatchProperties, request: &mut Request) {
+        if properties.changes_definitions
+            || (properties.displaces_indexes && self.machine.has_indexes())
+        {
+            request.changes_definitions =
+                self.store.config.load().memory_only && self.machine.has_level(KEPT_DEFINITIONS);
+        }
+        self.note_lack(properties, request);
     }
 
     /// Records in the request whether memory or disk is short, for its scripts or its coordinator. Notes the room that a release takes.

@@ -9,7 +9,8 @@
 //! | [`remote_snapshots`] | the logs and checkpoints of such Regions, for the node that makes backups |
 //! | [`clients`] | CLIENT LIST, KILL, UNBLOCK and PAUSE, among the clients of all nodes |
 //! | [`members`], [`good_replicas`] | the nodes as clients know them; the replicas that count for `min-replicas-to-write` |
-//! | [`cache`] | whether keys may be evicted |
+//! | [`cache`], [`defrag`] | whether keys may be evicted; returning fragmented memory |
+//! | [`resets`] | the connections that must close when `memory-only` has lost its keys |
 //! | [`request_memory`] | the limit for large requests on their way |
 //! | [`known_scripts`] | scripts that may share an entry |
 //! | [`imports`], [`saves`], [`backups`], [`link`] | the status of imports, RDB files, backups and REPLICAOF |
@@ -17,6 +18,7 @@
 pub mod backups;
 pub mod cache;
 pub mod clients;
+pub mod defrag;
 pub mod events;
 pub mod feeds;
 pub mod good_replicas;
@@ -30,6 +32,7 @@ pub mod pubsub;
 pub mod registry;
 pub mod remote_snapshots;
 pub mod request_memory;
+pub mod resets;
 pub mod saves;
 pub mod settings;
 pub mod users;

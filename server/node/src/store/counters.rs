@@ -76,6 +76,8 @@ pub struct Counters {
     pub error_replies: AtomicU64,
     /// Microseconds for which memory was seen above its limit while eviction was due.
     pub eviction_exceeded_us: AtomicU64,
+    /// When a cache last had to shrink below `maxmemory`, in milliseconds of Unix time. 0 if it never had to.
+    pub lacked_memory_ms: AtomicU64,
     /// The most memory that the data set and clients were seen to take together; CONFIG RESETSTAT leaves it.
     pub memory_peak_bytes: AtomicU64,
 }

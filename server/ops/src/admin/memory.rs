@@ -1,5 +1,7 @@
 //! The subcommands of MEMORY that are about the whole process. USAGE is a data command.
 
+use std::sync::atomic::Ordering;
+
 use commands::args::Args;
 use commands::error::CommandResult;
 use node::health::findings;
@@ -51,6 +53,18 @@ fn stats(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRes
             .double(100.0 * ratio(facts.data.memory_bytes, used));
         map.field("peak.percentage")
             .double(100.0 * ratio(used, facts.peak_bytes));
+        let (allocated, active) = (
+            facts.defrag.pages.allocated_bytes,
+            facts.defrag.pages.active_bytes,
+        );
+        map.number("allocator.allocated", allocated);
+        map.number("allocator.active", active);
+        map.field("allocator-fragmentation.ratio")
+            .double(facts.defrag.ratio());
+        map.number(
+            "allocator-fragmentation.bytes",
+            active.saturating_sub(allocated),
+        );
         map.field("fragmentation").double(ratio(resident, used));
         map.field("fragmentation.bytes")
             .integer(resident as i64 - used as i64);
@@ -74,8 +88,10 @@ fn doctor(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRe
     Ok(())
 }
 
-/// MEMORY PURGE: each thread gives its free pages back when it is next idle.
-fn purge(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+/// MEMORY PURGE: each thread gives its free pages back when it is next idle, and a defragmentation begins in the background.
+fn purge(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    let defrag = &call.shared.store.stats.defrag;
+    defrag.is_requested.store(true, Ordering::Relaxed);
     allocator::ask_all();
     out.ok();
     Ok(())

@@ -27,6 +27,33 @@ const PURGE_DELAY: mi_option_t = 15;
 /// Far below mimalloc's default of a second. Otherwise the memory that a checkpoint frees is still resident when the next one begins.
 const PURGE_DELAY_MS: c_long = 10;
 
+/// `mi_option_page_max_reclaim`: a thread that frees a block of a full page takes that page back, until it has this many of one size class.
+const PAGE_MAX_RECLAIM: mi_option_t = 41;
+
+/// By default there is no limit. After many evictions or expiries, the thread that applies entries would then own nearly all pages. Only the
+/// owner can release a page, so a flush would block that thread for a long time, and defragmentation could not fill the holes.
+const MOST_RECLAIMED_PAGES: c_long = 64;
+
+/// The largest block of each kind of page, and the size of such a page. mimalloc aligns its pages to their size.
+const PAGE_KINDS: [(usize, usize); 3] = [
+    (10 << 10, 64 << 10),
+    (80 << 10, 512 << 10),
+    (512 << 10, 4 << 20),
+];
+
+/// The size of the pages that hold blocks of this size. `None` if such a block has pages of its own.
+pub(super) fn page_bytes(block_bytes: usize) -> Option<usize> {
+    let kind = PAGE_KINDS.iter().find(|(most, _)| block_bytes <= *most);
+    kind.map(|(_, page_bytes)| *page_bytes)
+}
+
+/// The size of the block that a request for `bytes` gets.
+#[expect(unsafe_code, reason = "mimalloc has no other way")]
+pub(super) fn good_size(bytes: usize) -> usize {
+    // SAFETY: only calculates.
+    unsafe { mi_good_size(bytes) }
+}
+
 /// The allocator, to be named as the program's `global_allocator`.
 pub struct Mimalloc;
 
@@ -151,8 +178,11 @@ unsafe fn move_to_new(block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
     reason = "the only way to set an option that is not in the environment"
 )]
 pub fn set_up() {
-    // SAFETY: sets an integer of mimalloc; there is no other thread yet.
-    unsafe { mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS) };
+    // SAFETY: sets integers of mimalloc; there is no other thread yet.
+    unsafe {
+        mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS);
+        mi_option_set_default(PAGE_MAX_RECLAIM, MOST_RECLAIMED_PAGES);
+    }
     collect::install(recheck);
 }
 
@@ -207,6 +237,28 @@ mod tests {
         for (block, layout) in blocks {
             // SAFETY: allocated above, with this layout.
             unsafe { Mimalloc.dealloc(block, layout) };
+        }
+    }
+
+    #[expect(unsafe_code, reason = "it is what is tested")]
+    #[test]
+    fn a_census_finds_new_pages_dense() {
+        for size in [200, 1900, 10_000, 16_000, 80_000, 200_000] {
+            let layout = Layout::from_size_align(size, 1).expect("it is valid");
+            let count = 40 * page_bytes(size).expect("it shares pages") / size;
+            // SAFETY: the size is not zero; freed below.
+            let blocks = Vec::from_iter((0..count).map(|_| unsafe { Mimalloc.alloc(layout) }));
+            let mut census = crate::allocator::PageCensus::default();
+            blocks.iter().for_each(|it| census.add(it.addr(), size));
+            let found = census.fragmentation();
+            assert!(
+                found.reclaimable_bytes < found.active_bytes / 10,
+                "blocks of {size} bytes: {found:?}"
+            );
+            for block in blocks {
+                // SAFETY: allocated above, with this layout.
+                unsafe { Mimalloc.dealloc(block, layout) };
+            }
         }
     }
 

@@ -90,6 +90,11 @@ impl RegionBudget {
             .check(maxmemory_bytes, self.store.counted.bytes())
     }
 
+    /// Returns the memory that the data of all Regions of a cache may take, if the process is near `machine_bytes`.
+    pub(crate) fn cache_bytes(&self, machine_bytes: u64) -> Option<u64> {
+        self.store.for_data.lock().check_cache(machine_bytes)
+    }
+
     /// Reports this Region's memory use to the other Regions, and wakes them if it is their turn to drop objects.
     pub(crate) fn report(&self, dataset: &Dataset) {
         dataset.report_memory();

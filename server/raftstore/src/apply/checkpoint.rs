@@ -43,7 +43,9 @@ pub(crate) fn run(
             CheckpointJob::Checkpoint(checkpoint) => checkpoint,
             CheckpointJob::Garbage(garbage) => {
                 let objects = garbage.iter().map(Garbage::objects).sum();
-                garbage.into_iter().for_each(Garbage::free);
+                for garbage in garbage {
+                    garbage.free(allocator::release);
+                }
                 stats.objects_freed.fetch_add(objects, Ordering::Relaxed);
                 stats.objects_to_free.fetch_sub(objects, Ordering::Release);
                 allocator::ask_all();

@@ -3,6 +3,8 @@
 //! The process has more resident memory than the data set counts: the log's tail, blocks and filters of the engines' tables, connection
 //! buffers, and partly used pages that the allocator cannot return. These are hard to count, but the system reports the resident size. So
 //! the data's budget shrinks while the process is above its target, and grows slowly while it is below.
+//!
+//! A cache's `maxmemory` limits only its data. Its budget falls below that only as a last resort, when the process is about to be killed.
 
 use std::time::{Duration, Instant};
 
@@ -12,6 +14,8 @@ use os::system;
 
 /// How often resident memory is checked. Longer than the allocator keeps free pages, or those pages would shrink the budget.
 const INTERVAL: Duration = Duration::from_millis(40);
+/// The same for a cache. Writers add only a few megabytes in this time.
+const CACHE_INTERVAL: Duration = Duration::from_millis(20);
 /// The budget is at least `maxmemory / LEAST_PARTS`.
 const LEAST_PARTS: u64 = 4;
 /// The budget grows by at most `maxmemory / GROWTH_PARTS` per check.
@@ -22,6 +26,8 @@ pub(crate) struct MemoryBudget {
     checked: Instant,
     maxmemory_bytes: u64,
     bytes: u64,
+    cache_checked: Instant,
+    cache_bytes: Option<u64>,
 }
 
 impl Default for MemoryBudget {
@@ -30,11 +36,26 @@ impl Default for MemoryBudget {
             checked: Instant::now(),
             maxmemory_bytes: 0,
             bytes: u64::MAX,
+            cache_checked: Instant::now(),
+            cache_bytes: None,
         }
     }
 }
 
 impl MemoryBudget {
+    /// Updates and returns the budget of a cache in memory. `None` unless the process is near `machine_bytes`.
+    pub(crate) fn check_cache(&mut self, machine_bytes: u64) -> Option<u64> {
+        if self.cache_checked.elapsed() >= CACHE_INTERVAL {
+            self.cache_checked = Instant::now();
+            self.cache_bytes = system::resident_bytes()
+                .and_then(|resident| resident::cache_budget_bytes(machine_bytes, resident));
+            if self.cache_bytes.is_some() {
+                allocator::ask_all();
+            }
+        }
+        self.cache_bytes
+    }
+
     /// Updates and returns the budget. `counted_bytes` is the size of the data by its own count.
     pub(crate) fn check(&mut self, maxmemory_bytes: u64, counted_bytes: u64) -> u64 {
         if self.checked.elapsed() < INTERVAL && maxmemory_bytes == self.maxmemory_bytes {

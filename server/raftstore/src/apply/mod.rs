@@ -59,7 +59,8 @@ const RECLAIM_INTERVAL: Duration = Duration::from_secs(60);
 
 /// After the last checkpoint, a flush or a pending copy waits at most this long for the next one: both hold disk space until they are
 /// durable. New users get the same limit, so that a starting node finds them before it replays the log. So do all changes
-/// above `maxdisk`, because only a checkpoint shows that deletions have made room.
+/// above `maxdisk`, because only a checkpoint shows that deletions have made room. So do search indexes with `memory-only`, because the log
+/// does not keep those that a script has defined.
 const URGENT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A cache may lack keys after a full load, because they were changing just then. It scans for them again after this time.
@@ -367,16 +368,18 @@ impl ApplyWorker {
     /// Does one slice of background work. Returns false if there was nothing to do.
     fn upkeep(&mut self) -> bool {
         let mut busy = false;
-        let (limit, counted, lacks_some) = {
+        let (limit, counted, lacks_some, machine_bytes) = {
             let dataset = self.dataset().read();
             let lacks_some = dataset.is_to_load_more();
             (
                 dataset.capacity().process_limit_bytes(),
                 dataset.memory_used(),
                 lacks_some,
+                dataset.capacity().fatal_bytes(),
             )
         };
         let budget = self.budget.data_bytes(limit, counted);
+        let cache_budget = machine_bytes.and_then(|bytes| self.budget.cache_bytes(bytes));
         let reloads = lacks_some && self.last_load.elapsed() >= RELOAD_INTERVAL;
         if reloads {
             self.last_load = Instant::now();
@@ -402,10 +405,11 @@ impl ApplyWorker {
             }
         }
         dataset.set_data_budget(budget);
+        let has_new_limit = dataset.set_cache_budget(cache_budget);
         busy |= dataset.drop_cold(DROP_BUDGET) > 0;
         self.machine.note_cold(&dataset);
         self.budget.report(&dataset);
-        if self.machine.pressure().is_shared() {
+        if has_new_limit || self.machine.pressure().is_shared() {
             // Keys are also loaded without an entry, and the other Regions have to know.
             self.machine.pressure().check(&dataset);
         }
@@ -481,6 +485,7 @@ impl ApplyWorker {
             let is_urgent = dataset.has_new_flush()
                 || dataset.databases().has_pending_copy()
                 || dataset.catalog().has_new_users()
+                || (dataset.is_memory_only() && dataset.databases().has_new_definitions())
                 || (has_changes && dataset.limit(Resource::Disk).is_exceeded());
             (
                 dataset.changed_bytes(),
@@ -611,8 +616,10 @@ impl ApplyWorker {
         self.machine.pressure().check(&place);
         self.machine.note_replaced(&place)?;
         drop(place);
-        // Freeing its keys takes long, so readers must not wait for that.
-        replaced.into_garbage().into_iter().for_each(Garbage::free);
+        // Readers do not wait for this. It ends before the Peer asks for its next snapshot, which needs the memory.
+        for garbage in replaced.into_garbage() {
+            garbage.free(allocator::release);
+        }
         allocator::ask_all();
         (self.loading, self.replacing) = (true, false);
         self.next_checkpoint();

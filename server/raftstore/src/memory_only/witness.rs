@@ -9,11 +9,15 @@
 //! Nothing here outlasts a term: a new leader learns all of it from the next response. The raft crate's `request_snapshot` is not used,
 //! because its follower stops answering heartbeats, which carry reads and all reports.
 
-use raft::eraftpb::{Message, MessageType};
-use raft::{INVALID_INDEX, ProgressState};
+use raft::eraftpb::{Entry, EntryType, Message, MessageType};
+use raft::{GetEntriesContext, INVALID_INDEX, ProgressState};
+use state_machine::decode_entry;
 use storage::ids::StoreId;
-use storage::proto::command::{LogEnd, RaftMessage};
+use storage::level::KEPT_DEFINITIONS;
+use storage::peer_storage::{RESET_CONTEXT, SYNCED_CONTEXT};
+use storage::proto::command::{LogEnd, RaftCmdRequest, RaftMessage};
 
+use crate::fatal::fatal;
 use crate::peer::{Peer, asks_for_a_vote, peer_of, store_of};
 use crate::time::clock::Now;
 
@@ -26,6 +30,28 @@ impl Peer {
                 .members
                 .get(&member)
                 .is_some_and(|it| it.is_witness)
+    }
+
+    /// The definitions that this leader's Reset is to carry. Its whole log is committed together with the Reset.
+    pub(crate) fn kept_by_reset(&self) -> RaftCmdRequest {
+        let machine = self.memory_only.machine.as_ref();
+        let Some(machine) = machine.filter(|_| self.levels.in_force >= KEPT_DEFINITIONS) else {
+            return RaftCmdRequest::default();
+        };
+        let log = &self.raw.raft.raft_log;
+        let reset = machine.reset_with_definitions(|applied| {
+            let entries = log.entries(applied.next().get(), None, GetEntriesContext::empty(false));
+            let entries = entries.expect("entries stay in memory until they are applied");
+            let is_whole = |it: &&Entry| {
+                it.get_entry_type() == EntryType::EntryNormal
+                    && [SYNCED_CONTEXT, RESET_CONTEXT].contains(&&it.context[..])
+            };
+            let whole = entries.iter().filter(is_whole);
+            whole
+                .filter_map(|it| decode_entry(&it.data).transpose())
+                .collect()
+        });
+        reset.unwrap_or_else(|error| fatal("cannot read the definitions for a Reset", &error))
     }
 
     /// Checks a message before Raft sees it. Returns the reason if it is dropped.

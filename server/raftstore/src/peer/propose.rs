@@ -334,7 +334,7 @@ impl Peer {
         let reset = RaftCmdRequest {
             header: Some(self.stamp(index, now)),
             resets: true,
-            ..RaftCmdRequest::default()
+            ..self.kept_by_reset()
         };
         let proposed = self
             .raw
@@ -398,7 +398,7 @@ impl Peer {
             || coalesced
                 .requests
                 .iter()
-                .any(|it| it.users.is_some() || !it.settings.is_empty());
+                .any(|it| it.users.is_some() || !it.settings.is_empty() || it.changes_definitions);
         // Any context keeps the entry off the store thread.
         let context = if is_for_witnesses || coalesced.requests.iter().any(must_be_synced) {
             SYNCED_CONTEXT.to_vec()

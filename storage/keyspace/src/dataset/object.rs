@@ -256,11 +256,12 @@ impl<'a> Object<'a> {
         allocated + size_of::<Entry>() + 1
     }
 
-    /// Notes a use.
+    /// Notes a use. Returns true if that has raised the counter of a key that is used often.
     #[inline]
-    pub(super) fn touch(&self, random: u64) {
-        if let ObjectSource::Memory(entry) = &self.source {
-            entry.access().touch(self.now_ms, random);
+    pub(super) fn touch(&self, random: u64) -> bool {
+        match &self.source {
+            ObjectSource::Memory(entry) => entry.access().touch(self.now_ms, random),
+            ObjectSource::Disk(_) => false,
         }
     }
 

@@ -81,6 +81,8 @@ pub enum NotedUses {
     None,
     /// A key's first use in each interval of this many seconds.
     FirstIn(NonZeroU8),
+    /// The uses that raise the counter of a key that is used often.
+    Raising,
     /// Every use.
     All,
 }
@@ -162,7 +164,7 @@ impl<'a> View<'a> {
             .then(|| std::mem::take(&mut self.met.borrow_mut().used))
     }
 
-    /// Notes a use of `object`, before it is touched.
+    /// Notes a use of `object`. For [`NotedUses::FirstIn`], it must not have been touched yet.
     #[cold]
     fn note_used(&self, key: &[u8], at: Position, object: &Object<'_>) {
         if let NotedUses::FirstIn(seconds) = self.noted_uses {
@@ -533,11 +535,15 @@ impl<'a> View<'a> {
                     self.disk_hits.set(self.disk_hits.get() + 1);
                 }
                 if touch && self.dataset.counts_lookups() {
-                    if self.noted_uses != NotedUses::None {
+                    if !matches!(self.noted_uses, NotedUses::None | NotedUses::Raising) {
                         self.note_used(key, at, object);
                     }
                     let mut state = self.random.get();
-                    object.touch(random::next(&mut state));
+                    if object.touch(random::next(&mut state))
+                        && self.noted_uses == NotedUses::Raising
+                    {
+                        self.note_used(key, at, object);
+                    }
                     self.random.set(state);
                     self.dataset.note_use(self.physical, at);
                 }

@@ -12,6 +12,9 @@ use crate::services::{Shared, cache};
 /// Client buffers of at least this total size cause a finding.
 const LARGE_BUFFERS_BYTES: u64 = 256 << 20;
 
+/// A cache that had to shrink below `maxmemory` is reported for this long.
+const LACK_SHOWN_MS: u64 = 10 * 60_000;
+
 /// Returns the findings about this node's memory.
 pub fn of_memory(shared: &Shared) -> Vec<Finding> {
     let mut found = Vec::new();
@@ -49,6 +52,8 @@ pub fn of_memory(shared: &Shared) -> Vec<Finding> {
             "Set or lower maxmemory. With noeviction, data that does not fit stays on disk.",
         ));
     }
+    found.extend(of_lack_of_memory(shared));
+    found.extend(of_fragmentation(shared));
     let buffers_bytes = shared.clients.memory_bytes();
     if buffers_bytes >= LARGE_BUFFERS_BYTES {
         found.push(finding(
@@ -57,4 +62,36 @@ pub fn of_memory(shared: &Shared) -> Vec<Finding> {
         ));
     }
     found
+}
+
+fn of_lack_of_memory(shared: &Shared) -> Option<Finding> {
+    let lacked_ms = shared
+        .store
+        .counters
+        .lacked_memory_ms
+        .load(Ordering::Relaxed);
+    (shared.store.time.now_ms() < lacked_ms + LACK_SHOWN_MS).then(|| {
+        finding(
+            "The process was about to run out of memory in the last 10 minutes, so the cache held less than maxmemory.",
+            "Give the machine or container more memory, or lower maxmemory.",
+        )
+    })
+}
+
+/// Defragmentation takes care of this by itself, unless it is turned off.
+fn of_fragmentation(shared: &Shared) -> Option<Finding> {
+    let (settings, measured) = (
+        shared.store.config.load().defrag,
+        shared.store.stats.defrag.fragmentation(),
+    );
+    let is_high = measured.reclaimable_bytes >= settings.threshold_bytes(measured.allocated_bytes);
+    (is_high && !settings.is_on).then(|| {
+        finding(
+            format!(
+                "Fragmentation wastes {} MB.",
+                measured.reclaimable_bytes >> 20
+            ),
+            "Set activedefrag yes, or send MEMORY PURGE.",
+        )
+    })
 }

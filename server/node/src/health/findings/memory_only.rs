@@ -16,7 +16,7 @@ pub(super) fn of_memory_only(shared: &Shared) -> Vec<Finding> {
     if status.resets > 0 && minutes < RESET_SHOWN_MINUTES {
         found.push(finding(
             format!("All keys were lost {minutes} min ago, because a majority of the nodes had lost its memory."),
-            "Load functions and create search indexes again. Find out why the nodes ended: SIGTERM and SHUTDOWN keep the keys.",
+            "Find out why the nodes ended: SIGTERM and SHUTDOWN keep the keys.",
         ));
     }
     if status.is_on && root.leader().is_none() {

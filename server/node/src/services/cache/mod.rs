@@ -18,6 +18,7 @@ use base::config::kind::{Choice, format_memory};
 use futures_util::future::join_all;
 use keyspace::dataset::{CACHE_SETTING, CacheStatus};
 use os::beat;
+use os::logging::Recurring;
 use storage::ids::FIRST_REGION;
 use storage::proto::command::SettingChange;
 
@@ -52,6 +53,9 @@ async fn keep_room_in(shared: &Shared, region: &Arc<Region>) -> Infallible {
             _ => state.follow_root(shared, region, leads),
         };
         region.expire_report_of_full_follower();
+        if region.is_over_reduced_limit() {
+            note_lack_of_memory(shared);
+        }
         if !leads {
             evictor.give_up(region);
             send_excess(shared, region).await;
@@ -74,6 +78,21 @@ async fn keep_room_in(shared: &Shared, region: &Arc<Region>) -> Infallible {
             }
         }
     }
+}
+
+/// Records that the data is cut below `maxmemory`, for the log and for MEMORY DOCTOR.
+fn note_lack_of_memory(shared: &Shared) {
+    static LACKS_MEMORY: Recurring = Recurring::new();
+    let (store, machine_mb) = (
+        &shared.store,
+        shared.store.config.load().node_limits().machine_bytes >> 20,
+    );
+    (store.counters.lacked_memory_ms).store(store.time.now_ms(), Ordering::Relaxed);
+    LACKS_MEMORY.warn(
+        "the process is about to run out of memory, so the cache holds less than maxmemory. Give the machine or container more memory, or \
+         lower maxmemory: see docs/sizing.md",
+        format!("its limit is {machine_mb} MB"),
+    );
 }
 
 async fn send_excess(shared: &Shared, region: &Region) {

@@ -13,6 +13,7 @@ use node::services::backups::BackupFacts;
 use node::services::imports::ImportsFacts;
 use node::services::saves::SavesFacts;
 use node::store::counters::Rates;
+use os::allocator::Fragmentation;
 use raftstore::Status;
 use state_machine::MemoryOnlyStatus;
 use state_machine::backlog::BacklogFacts;
@@ -46,6 +47,8 @@ pub struct InfoFacts {
     pub clients: ClientFacts,
     /// Memory of the process and of the machine.
     pub memory: ProcessMemory,
+    /// Fragmentation, and the work against it.
+    pub defrag: DefragFacts,
     /// The sum over this node's Regions. The counters include Regions that have ended.
     pub data: DatasetStats,
     /// Those that this node is building.
@@ -245,4 +248,24 @@ pub struct DatabaseFacts {
     pub expires: u64,
     /// Mean time to live of the keys with an expiry.
     pub avg_ttl_ms: u64,
+}
+
+/// The state of defragmentation.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DefragFacts {
+    /// The pages of the keys, as last measured.
+    pub pages: Fragmentation,
+    /// The CPU percentage that the present run may use, or 0.
+    pub running_percent: u32,
+    /// The time that it has worked.
+    pub busy_ms: u64,
+    /// Hits and misses of allocations, and of keys.
+    pub counts: [u64; 4],
+}
+
+impl DefragFacts {
+    /// The memory of the keys' pages, divided by that of the keys. 1 before the first measurement.
+    pub fn ratio(&self) -> f64 {
+        self.pages.active_bytes.max(1) as f64 / self.pages.allocated_bytes.max(1) as f64
+    }
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use base::notify::pubsub::Space;
-use base::stats::{Measure, process};
+use base::stats::{DefragStats, Measure, process};
 use commands::script::{Kept, lua_bytes};
 use keyspace::dataset::{CACHE_SETTING, DatasetStats};
 use node::health::findings;
@@ -15,7 +15,7 @@ use node::services::{Shared, link};
 use raftstore::Status;
 
 use super::facts::{
-    ClientFacts, CommandCounters, CounterFacts, DatabaseFacts, InfoFacts, Persistence,
+    ClientFacts, CommandCounters, CounterFacts, DatabaseFacts, DefragFacts, InfoFacts, Persistence,
 };
 use super::regions::{RegionFacts, Sharding, sum};
 use crate::admin::replicas::Replicas;
@@ -64,6 +64,7 @@ pub fn facts(shared: &Shared) -> InfoFacts {
         index_status: shared.regions.index_status(),
         cluster_id: shared.store.cluster_id,
         memory: process::memory(),
+        defrag: defrag(&shared.store.stats.defrag),
         scripts,
         lua_bytes: lua_bytes(),
         persistence: Persistence {
@@ -262,4 +263,13 @@ fn crossing_keys(shared: &Shared) -> Vec<(Vec<u8>, u64)> {
         .heaviest(&hot.keys, NAMED_KEYS)
         .into_iter();
     keys.map(|it| (it.name.to_vec(), it.requests)).collect()
+}
+
+fn defrag(stats: &DefragStats) -> DefragFacts {
+    DefragFacts {
+        pages: stats.fragmentation(),
+        running_percent: stats.running_percent.load(Ordering::Relaxed),
+        busy_ms: stats.busy_us.load(Ordering::Relaxed) / 1000,
+        counts: stats.counts().map(|count| count.load(Ordering::Relaxed)),
+    }
 }

@@ -125,7 +125,7 @@ fn clients(facts: &InfoFacts, text: &mut Text) {
 /// `used_memory` is the accounted memory: the data set, which `maxmemory` limits, and clients' buffers. It includes data that waits to be
 /// written to disk, which a cache's limit does not count (`mem_not_counted_for_evict`). The engines' caches, the log's tail and memory that
 /// the allocator holds back are only in `used_memory_rss`. So they raise `mem_fragmentation_ratio`, which is the ratio of the two, as in
-/// Redis.
+/// Redis. The `allocator_*` fields leave all that out: they describe the pages of the keys, as defragmentation last measured them.
 fn memory(facts: &InfoFacts, text: &mut Text) {
     let memory = &facts.memory;
     let (used, peak) = (facts.used_bytes(), facts.peak_bytes);
@@ -150,6 +150,17 @@ fn memory(facts: &InfoFacts, text: &mut Text) {
     text.bytes("total_system_memory", memory.system_bytes);
     text.bytes("maxmemory", facts.settings.maxmemory_bytes);
     text.field("maxmemory_policy", facts.settings.maxmemory_policy.name());
+    let pages = facts.defrag.pages;
+    text.field("allocator_allocated", pages.allocated_bytes);
+    text.field("allocator_active", pages.active_bytes);
+    text.field(
+        "allocator_frag_ratio",
+        format!("{:.2}", facts.defrag.ratio()),
+    );
+    text.field(
+        "allocator_frag_bytes",
+        pages.active_bytes.saturating_sub(pages.allocated_bytes),
+    );
     let ratio = memory.resident_bytes as f64 / used.max(1) as f64;
     text.field("mem_fragmentation_ratio", format!("{ratio:.2}"));
     text.field(
@@ -164,7 +175,7 @@ fn memory(facts: &InfoFacts, text: &mut Text) {
     ]);
     text.field("mem_not_counted_for_evict", facts.data.waiting_bytes);
     text.field("mem_allocator", "mimalloc");
-    text.field("active_defrag_running", 0);
+    text.field("active_defrag_running", facts.defrag.running_percent);
     text.field(
         "lazyfree_pending_objects",
         facts.counters.lazyfree_pending_objects,
@@ -331,11 +342,13 @@ fn stats(facts: &InfoFacts, text: &mut Text) {
         "total_forks",
         "migrate_cached_sockets",
         "slave_expires_tracked_keys",
-        "active_defrag_hits",
-        "active_defrag_misses",
-        "active_defrag_key_hits",
-        "active_defrag_key_misses",
     ]);
+    let [hits, misses, key_hits, key_misses] = facts.defrag.counts;
+    text.field("active_defrag_hits", hits);
+    text.field("active_defrag_misses", misses);
+    text.field("active_defrag_key_hits", key_hits);
+    text.field("active_defrag_key_misses", key_misses);
+    text.field("total_active_defrag_time", facts.defrag.busy_ms);
     let tracking = &facts.clients.tracking;
     text.field("tracking_total_keys", tracking.keys);
     text.field("tracking_total_items", tracking.items);

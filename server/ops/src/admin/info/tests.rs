@@ -30,6 +30,7 @@ fn facts() -> InfoFacts {
         ..status
     };
     InfoFacts {
+        defrag: Default::default(),
         replicas: Replicas::of(&raft),
         lease_ns: 300_000_000,
         waiting_clients: 2,

@@ -68,6 +68,8 @@ struct SharedPressure {
     is_over: AtomicBool,
     /// The excess is more than the usual lag of the leaders explains.
     is_far_over: AtomicBool,
+    /// It exceeds a limit that is below `maxmemory`, because the process is about to be killed.
+    is_over_reduced_limit: AtomicBool,
     /// Makes all Regions drop the objects that do not fit.
     make_room: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
@@ -147,6 +149,7 @@ impl Pressure {
         let over = data.used_bytes().saturating_sub(limit);
         if over > 0 || self.is_over() {
             self.store.is_over.store(over > 0, Ordering::Relaxed);
+            self.note_reduced_limit(dataset, over);
             let part = if over > 0 && dataset.cache().evicts() {
                 over + data.spare_bytes()
             } else {
@@ -195,6 +198,7 @@ impl Pressure {
             .is_far_over
             .store(split.is_far_over(), Ordering::Relaxed);
         if self.store.is_over.swap(over > 0, Ordering::Relaxed) || over > 0 {
+            self.note_reduced_limit(dataset, over);
             let tolerated = if regions.iter().any(|it| it.is_moving) {
                 limit / MOVING_PARTS
             } else {
@@ -206,6 +210,16 @@ impl Pressure {
                 region.gauge.set(limit, over, part, is_full);
             }
         }
+    }
+
+    fn note_reduced_limit(&self, dataset: &Dataset, over: u64) {
+        let is_over = over > 0 && dataset.capacity().reduced_limit_bytes().is_some();
+        (self.store.is_over_reduced_limit).store(is_over, Ordering::Relaxed);
+    }
+
+    /// Whether the data must shrink below `maxmemory`, because the process is near the memory limit of its machine or container.
+    pub fn is_over_reduced_limit(&self) -> bool {
+        self.store.is_over_reduced_limit.load(Ordering::Relaxed)
     }
 
     /// Whether the node's data exceeds the limit.

@@ -74,7 +74,10 @@ impl Limit<'_> {
                     && (self.dataset.has_indexes() || self.dataset.label_bytes() > 0)
             }
         };
-        is_in_force.then(|| self.configured_bytes())
+        let reduced = capacity
+            .reduced_limit_bytes()
+            .filter(|_| self.resource == Resource::Memory);
+        is_in_force.then(|| reduced.unwrap_or_else(|| self.configured_bytes()))
     }
 
     /// The Region's bytes that count. Memory counts only if its keys may be evicted, or cannot go to the disk.

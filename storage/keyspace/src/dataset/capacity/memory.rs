@@ -102,6 +102,17 @@ impl Capacity {
         }
     }
 
+    /// For a cache in memory: the resident size at which the process is killed. `None` for any other data set, or if it is not known.
+    pub fn fatal_bytes(&self) -> Option<u64> {
+        Some(self.limits.machine_bytes).filter(|bytes| *bytes > 0 && self.is_memory_cache())
+    }
+
+    /// The limit of a cache in memory, if it is below `maxmemory` because the process is near [`Self::fatal_bytes`].
+    #[inline]
+    pub fn reduced_limit_bytes(&self) -> Option<u64> {
+        (self.cache_budget_bytes).filter(|bytes| *bytes < self.limits.maxmemory_bytes)
+    }
+
     /// `maxmemory` divided by `parts`, or all of `maxmemory` for a cache in memory. `None` without a limit.
     pub(crate) fn share_bytes(&self, parts: u64) -> Option<u64> {
         let parts = if self.is_memory_cache() { 1 } else { parts };
@@ -145,6 +156,13 @@ impl Dataset {
     /// allocator's free memory. Objects are dropped above this budget. Keys are evicted only above the limit itself.
     pub fn set_data_budget(&mut self, bytes: u64) {
         self.capacity.data_budget_bytes = Some(bytes);
+    }
+
+    /// Sets how much data a cache in memory may hold, whatever its `maxmemory`. Returns whether its limit has changed.
+    pub fn set_cache_budget(&mut self, bytes: Option<u64>) -> bool {
+        let before = self.capacity.reduced_limit_bytes();
+        self.capacity.cache_budget_bytes = bytes;
+        self.capacity.reduced_limit_bytes() != before
     }
 
     /// The bytes that are compared with the memory limit. For a cache in memory, these are its keys and values. Otherwise unsaved

@@ -88,6 +88,8 @@ pub struct Capacity {
     share: MemoryShare,
     /// See [`Dataset::set_data_budget`].
     data_budget_bytes: Option<u64>,
+    /// See [`Dataset::set_cache_budget`].
+    cache_budget_bytes: Option<u64>,
     recent_uses: Option<Arc<RecentUses>>,
 }
 

@@ -252,7 +252,7 @@ impl Dataset {
     }
 
     /// The changes for a copy of the catalog that has at least this version, and whether they replace all its words.
-    pub(super) fn words_after(&self, version: u64) -> (Vec<WordChange>, bool) {
+    pub(in crate::dataset) fn words_after(&self, version: u64) -> (Vec<WordChange>, bool) {
         let vocabulary = &self.catalog.vocabulary;
         if version > 0 && version >= vocabulary.recent_after {
             // A copy that has some of them ends the same, because the last change of a word decides.
@@ -274,7 +274,7 @@ impl Dataset {
     }
 
     /// Applies what [`Self::words_after`] has returned in the Root.
-    pub(super) fn adopt_words(&mut self, catalog: &Catalog) {
+    pub(in crate::dataset) fn adopt_words(&mut self, catalog: &Catalog) {
         for number in 0..DB_COUNT {
             let db = self.physical(DbIndex(number));
             if catalog.replaces_words {

@@ -11,6 +11,8 @@ const MINUTE_SECONDS: u32 = 60;
 
 /// The counter of a new object. It is above 0, so that the object is not evicted before it can be used.
 const INITIAL_COUNTER: u32 = 5;
+/// A key with this counter is used often. By default that takes about a dozen uses, while the first use always raises a new key's counter.
+const FREQUENT_COUNTER: u32 = INITIAL_COUNTER + 2;
 /// Redis's `lfu-log-factor`: how much more rarely the counter rises the higher it is.
 static LOG_FACTOR: AtomicU32 = AtomicU32::new(10);
 /// Redis's `lfu-decay-time`: the minutes in which the counter falls by one. 0 means never.
@@ -45,21 +47,22 @@ impl Access {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Notes a use. `random` decides whether the counter rises.
+    /// Notes a use. `random` decides whether the counter rises. Returns true if it has risen, and now shows that the key is used often.
     #[inline]
-    pub(crate) fn touch(&self, now_ms: u64, random: u64) {
+    pub(crate) fn touch(&self, now_ms: u64, random: u64) -> bool {
         let old = self.0.load(Ordering::Relaxed);
         let mut counter = decayed(old, now_ms);
         let log_factor = u64::from(LOG_FACTOR.load(Ordering::Relaxed));
         let unlikely = u64::from(counter.saturating_sub(INITIAL_COUNTER)) * log_factor + 1;
-        if counter < COUNTER_MASK && u128::from(random >> 32) * u128::from(unlikely) < 1 << 32 {
-            counter += 1;
-        }
+        let rises =
+            counter < COUNTER_MASK && u128::from(random >> 32) * u128::from(unlikely) < 1 << 32;
+        counter += u32::from(rises);
         let new = seconds(now_ms) << COUNTER_BITS | counter;
         if new != old {
             // Two concurrent readers may lose an increment. That is acceptable for a statistic.
             self.0.store(new, Ordering::Relaxed);
         }
+        rises && counter >= FREQUENT_COUNTER
     }
 
     /// Makes it look as if the last use was `idle_ms` ago, or sets the counter of uses.

@@ -23,6 +23,9 @@ use crate::types::{Kind, Mover};
 /// Objects with more elements than this are freed on another thread. Smaller ones are not worth the message.
 const GARBAGE_MIN_ELEMENTS: usize = 64;
 
+/// See [`Garbage::free`].
+const RELEASE_BYTES: usize = 4 << 20;
+
 /// Invariants: memory holds a subset of the keys. Every other key is on disk or in `unsaved_cold_keys`. A flat value stays in memory
 /// until a checkpoint has written it. `counts` and `expiring` count all keys, in memory or not.
 #[derive(Default)]
@@ -546,15 +549,24 @@ impl Garbage {
         }
     }
 
-    /// Frees it. Keys are freed in the order of their addresses, so pages become empty one after the other. In any other order, nearly all
-    /// pages would become empty at the very end, and a thread that serves clients might have to return them all to the system.
-    pub fn free(self) {
+    /// Frees it, and calls `release` every few megabytes. Keys are freed in the order of their addresses, so pages become empty one after the
+    /// other. In any other order, nearly all pages would become empty at the very end.
+    pub fn free(self, release: impl Fn()) {
         let tables = Arc::into_inner(self.slots).unwrap_or_default();
         let mut entries = Vec::with_capacity(tables.iter().map(SlotTable::len).sum());
         for mut table in tables {
             table.extract(|_, _| true, |_, entry| entries.push(entry));
         }
         entries.sort_unstable_by_key(Entry::address);
+        let mut freed_bytes = 0;
+        for entry in entries {
+            freed_bytes += entry.allocated_bytes();
+            drop(entry);
+            if freed_bytes >= RELEASE_BYTES {
+                release();
+                freed_bytes = 0;
+            }
+        }
     }
 
     /// Garbage that consists of single entries.

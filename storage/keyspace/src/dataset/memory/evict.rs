@@ -149,15 +149,42 @@ impl Dataset {
         }
     }
 
-    /// Counts uses of a key that was read elsewhere. They do not count as lookups. `seed` drives the LFU counter.
-    pub fn count_uses(&self, db: DbIndex, key: &[u8], times: u16, now_ms: u64, mut seed: u64) {
+    /// Counts uses of a key that was read elsewhere. They do not count as lookups. `seed` drives the LFU counter. Returns true if they have
+    /// raised the counter of a key that is used often.
+    pub fn count_uses(
+        &self,
+        db: DbIndex,
+        key: &[u8],
+        times: u16,
+        now_ms: u64,
+        mut seed: u64,
+    ) -> bool {
         if !self.counts_lookups() {
-            return;
+            return false;
         }
         let (db, at) = (self.physical(db), self.hasher.position(key));
         self.note_use(db, at);
-        if let Some(entry) = self.database(db).find(at, key) {
-            (0..times).for_each(|_| entry.access().touch(now_ms, random::next(&mut seed)));
+        self.database(db).find(at, key).is_some_and(|entry| {
+            let raises = (0..times).map(|_| entry.access().touch(now_ms, random::next(&mut seed)));
+            raises.filter(|has_raised| *has_raised).count() > 0
+        })
+    }
+
+    /// The LFU counter of a key in memory.
+    pub fn frequency(&self, db: DbIndex, key: &[u8], now_ms: u64) -> Option<u8> {
+        let entry = self
+            .database(self.physical(db))
+            .find(self.hasher.position(key), key)?;
+        Some(entry.access().frequency(now_ms))
+    }
+
+    /// Raises the LFU counter of a key in memory to the leader's, which has just used the key.
+    pub fn raise_frequency(&self, db: DbIndex, key: &[u8], counter: u8, now_ms: u64) {
+        let found = self
+            .database(self.physical(db))
+            .find(self.hasher.position(key), key);
+        if let Some(access) = found.map(Entry::access) {
+            access.pretend(now_ms, None, Some(counter.max(access.frequency(now_ms))));
         }
     }
 }

@@ -6,7 +6,6 @@ use storage::level::{SEARCH_PAGES, VOLATILE_VICTIMS};
 use storage::proto::command::EvictedKey;
 
 use super::Txn;
-use crate::dataset::checkpoint::write_set::Indexes;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::PhysicalDb;
 use crate::dataset::object::is_expired;
@@ -185,19 +184,16 @@ impl Txn<'_> {
             self.dataset.count_catalog_change(false);
             self.dataset.remove_words(db, None);
         }
-        let kept = Some(self.take_indexes(db)).filter(|_| !drops_definitions);
+        // A witness keeps its flush indexes: see `Dataset::lose_keys`.
+        let index = match self.dataset.is_witness() {
+            true => self.dataset.database(db).flushed_at,
+            false => index,
+        };
         let databases = &mut self.dataset.databases;
-        databases.flush(db, index);
-        databases.change_indexes(db, |it| *it = kept.unwrap_or_default());
-    }
-
-    /// Takes the indexes of a database, and returns their definitions.
-    fn take_indexes(&mut self, db: PhysicalDb) -> Indexes {
-        let mut taken = Indexes::default();
-        self.dataset
-            .databases
-            .change_indexes(db, |it| taken = std::mem::take(it).emptied());
-        taken
+        if drops_definitions {
+            databases.take_indexes(db);
+        }
+        databases.flush_keys(db, index);
     }
 
     /// Exchanges the contents of two databases. O(1), apart from the checks of watched keys.
@@ -206,12 +202,12 @@ impl Txn<'_> {
         self.dataset.observers.note_touch_of_all();
         self.dataset.observers.note_changed(|| Changed::All);
         // In a sharded cluster the definitions of indexes are the catalog's, so they stay with the logical database.
+        let databases = &mut self.dataset.databases;
         let kept = self
             .dataset
             .shard
             .is_sharded()
-            .then(|| [a, b].map(|db| (db, self.take_indexes(self.dataset.physical(db)))));
-        let databases = &mut self.dataset.databases;
+            .then(|| [a, b].map(|db| (db, databases.take_indexes(databases.physical(db)))));
         databases.swap(a, b);
         if kept.is_some() {
             self.dataset

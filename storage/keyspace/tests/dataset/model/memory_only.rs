@@ -27,7 +27,10 @@ impl World {
 
     fn reset(&mut self) {
         let index = LogIndex(self.bench.dataset.apply_state().applied_index + 1);
-        self.bench.dataset.reset(index, Term(1), self.bench.now_ms);
+        let (dataset, now_ms) = (&mut self.bench.dataset, self.bench.now_ms);
+        dataset.reset(index, now_ms, None).unwrap();
+        dataset.begin(index, Term(1), now_ms, 0);
+        dataset.forget_changes();
         self.model = Model::default();
     }
 

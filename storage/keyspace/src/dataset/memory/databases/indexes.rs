@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use storage::ids::{ALL_DB_COUNT, DB_COUNT, DbIndex};
+use storage::ids::{ALL_DB_COUNT, DB_COUNT, DbIndex, LogIndex};
 use storage::proto::shard::IndexDefinition;
 
 use super::Databases;
@@ -76,7 +76,7 @@ impl Databases {
     }
 
     /// Whether a definition or an alias has changed since the last freeze.
-    pub(crate) fn has_new_definitions(&self) -> bool {
+    pub fn has_new_definitions(&self) -> bool {
         self.has_new_indexes
     }
 
@@ -114,6 +114,20 @@ impl Databases {
         let all = self.write_sets().flat_map(|it| &it.indexes.all);
         let most_fields = all.map(|it| (it.arguments.len() / 2).max(1)).sum();
         (self.most_fields, self.has_new_indexes) = (most_fields, true);
+    }
+
+    /// Takes the indexes of a database, and returns their definitions.
+    pub(crate) fn take_indexes(&mut self, db: PhysicalDb) -> Indexes {
+        let mut taken = Indexes::default();
+        self.change_indexes(db, |it| taken = std::mem::take(it).emptied());
+        taken
+    }
+
+    /// Like [`Self::flush`], but keeps the definitions of the database's indexes.
+    pub(crate) fn flush_keys(&mut self, db: PhysicalDb, index: LogIndex) {
+        let kept = self.take_indexes(db);
+        self.flush(db, index);
+        self.change_indexes(db, |it| *it = kept);
     }
 
     /// The definitions of a database, which have the number `number`.
