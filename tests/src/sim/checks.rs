@@ -54,13 +54,13 @@ impl World {
                 Some((
                     node.store,
                     dataset.digest().expect("a digest"),
-                    dataset.apply_state().reset_ms,
+                    (dataset.apply_state().reset_ms, dataset.definitions()),
                 ))
             })
             .collect();
         let equal = digests
             .windows(2)
-            .all(|pair| (pair[0].1, pair[0].2) == (pair[1].1, pair[1].2));
+            .all(|pair| (pair[0].1, &pair[0].2) == (pair[1].1, &pair[1].2));
         assert!(
             equal,
             "seed {}: replicas differ: {digests:?}",

@@ -1,11 +1,13 @@
 //! `memory-only` in the world: the apply worker's part of it, clean stops, and the rules that sabotages break outside the disk.
 
+use bytes::BytesMut;
 use prost::Message as _;
 use raft::eraftpb::MessageType;
 use raftstore::{ApplyTask, Proposal};
-use state_machine::KeyState;
+use state_machine::{KeyState, framing};
 use storage::engine::Durability;
 use storage::ids::StoreId;
+use storage::level::KEPT_DEFINITIONS;
 use storage::peer_storage::{RESET_CONTEXT, is_stub};
 use storage::proto::command::{RaftCmdRequest, RaftMessage, Request, SettingChange};
 
@@ -96,19 +98,57 @@ impl World {
             name: SETTING.to_owned(),
             value: Some(value.to_owned()),
         };
-        let proposal = Proposal {
-            header: None,
-            request: Request {
+        self.propose_and_forget(
+            leader,
+            Request {
                 settings: vec![change],
                 ..Request::default()
             },
-            callback: Box::new(|_| {}),
-        };
-        self.with_router(StoreId(leader), |it| it.propose(proposal));
-        self.settle(StoreId(leader));
+        );
         self.run_until(1_000, "the setting is changed", |world| {
             world.setting(leader).as_deref() == Some(value)
         });
+    }
+
+    /// Proposes a command that changes functions or search indexes.
+    pub fn define(&mut self, leader: u64, args: &[&str]) {
+        let mut commands = BytesMut::new();
+        framing::push(
+            &mut commands,
+            &Vec::from_iter(args.iter().map(|it| it.as_bytes())),
+        );
+        self.propose_and_forget(
+            leader,
+            Request {
+                commands: commands.freeze(),
+                needs_level: KEPT_DEFINITIONS.0,
+                changes_definitions: true,
+                ..Request::default()
+            },
+        );
+    }
+
+    /// Proposes a library with one function. Its name depends on `number`.
+    pub fn load_library(&mut self, leader: u64, number: u64) {
+        let code =
+            format!("#!lua name=l{number}\nredis.register_function('f{number}', function() end)");
+        self.define(leader, &["FUNCTION", "LOAD", &code]);
+    }
+
+    /// How many libraries and search indexes this running node has.
+    pub fn definitions(&self, store: u64) -> (usize, usize) {
+        let running = self.nodes[&StoreId(store)]
+            .running
+            .as_ref()
+            .expect("it runs");
+        let definitions = running.machine.dataset().read().definitions();
+        (definitions.programs.len(), definitions.indexes.len())
+    }
+
+    fn propose_and_forget(&mut self, leader: u64, request: Request) {
+        let proposal = Proposal::new(None, request, Box::new(|_| {}));
+        self.with_router(StoreId(leader), |it| it.propose(proposal));
+        self.settle(StoreId(leader));
     }
 
     /// The value of that setting on this node.

@@ -126,7 +126,7 @@ pub enum Sabotage {
     CallPartialFull,
     /// A follower keeps its own time at a Reset.
     KeepTimeAtReset,
-    /// Changes of settings and users are stored as stubs.
+    /// Changes of settings, users and definitions are stored as stubs.
     StubSettings,
     /// No record of a key is ever deleted from the disk.
     KeepOldRecords,

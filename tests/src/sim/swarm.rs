@@ -262,7 +262,23 @@ fn trouble_memory(world: &mut World, store: u64) {
             world.stall_apply(store, ms);
         }
         15.. if !world.is_up(store) => start_again(world, store),
+        15..19 => change_definitions(world),
         _ => {}
+    }
+}
+
+/// Witnesses execute these commands too, and a Reset must leave all replicas with the same result.
+fn change_definitions(world: &mut World) {
+    let Some(leader) = world.leader() else {
+        return;
+    };
+    let number = world.rng.random_range(0..3);
+    let name = format!("l{number}");
+    match world.rng.random_range(0..6) {
+        0 => world.define(leader, &["FUNCTION", "DELETE", &name]),
+        1 => world.define(leader, &["FT.DROPINDEX", &name]),
+        2..4 => world.define(leader, &["FT.CREATE", &name, "SCHEMA", "1", "TAG"]),
+        _ => world.load_library(leader, number),
     }
 }
 

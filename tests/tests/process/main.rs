@@ -17,6 +17,7 @@ mod clients;
 mod cold;
 mod damaged_disk;
 mod databases;
+mod defrag;
 mod dialects;
 mod encodings;
 mod encryption;

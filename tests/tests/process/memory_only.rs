@@ -7,6 +7,9 @@ use tests::process::{Client, Cluster, Load, Server, until};
 
 const ON: [&str; 2] = ["--memory-only", "yes"];
 
+const LIBRARY: &str =
+    "#!lua name=library\nredis.register_function('seven', function() return 7 end)";
+
 fn ask(client: &mut Client, command: &str) -> String {
     client.text(&command.split(' ').collect::<Vec<_>>())
 }
@@ -90,6 +93,7 @@ fn a_cluster_that_was_killed_goes_on_empty_and_says_so() {
     let mut cluster = cluster();
     let mut client = cluster.nodes[0].client();
     let script = client.text(&["SCRIPT", "LOAD", "return 1"]);
+    client.text(&["FUNCTION", "LOAD", LIBRARY]);
     for command in [
         "SET key value",
         "SWAPDB 0 1",
@@ -101,6 +105,7 @@ fn a_cluster_that_was_killed_goes_on_empty_and_says_so() {
     }
     client.text(&["HSET", "large", "name", &"x".repeat(1000)]);
     client.call(&["RAFT.SNAPSHOT"]).expect("a checkpoint");
+    assert_eq!(ask(&mut client, "FT.ALIASADD alias index"), "OK");
     restart(&mut cluster.nodes, Signal::KILL);
     until_keys(&cluster.nodes, &["disk", "memory"]);
     for node in &cluster.nodes {
@@ -113,7 +118,8 @@ fn a_cluster_that_was_killed_goes_on_empty_and_says_so() {
                 .text(&["EVALSHA", &script, "0"])
                 .starts_with("NOSCRIPT")
         );
-        assert!(client.lines(&["FT._LIST"]).is_empty());
+        assert_eq!(ask(&mut client, "FCALL seven 0"), "7");
+        assert_eq!(client.lines(&["FT.SEARCH", "alias", "*"]), ["0"]);
         until("the setting is in force", || {
             (client.lines(&["CONFIG", "GET", "hash-max-listpack-entries"])[1] == "700")
                 .then_some(())
@@ -125,6 +131,65 @@ fn a_cluster_that_was_killed_goes_on_empty_and_says_so() {
     for node in &cluster.nodes {
         assert_eq!(serving(node).lines(&["KEYS", "*"]), ["key"]);
     }
+}
+
+#[test]
+fn a_survivor_of_a_reset_closes_the_connections_that_have_used_scripts() {
+    let mut cluster = cluster();
+    let [mut plain, mut scripting] = [(); 2].map(|()| serving(&cluster.nodes[0]));
+    scripting.text(&["SCRIPT", "LOAD", "return 1"]);
+    cluster.nodes[0].pause();
+    let mut other = serving(&cluster.nodes[1]);
+    until("a write that the survivor lacks", || {
+        (ask(&mut other, "SET key value") == "OK").then_some(())
+    });
+    restart(&mut cluster.nodes[1..], Signal::KILL);
+    until_keys(&cluster.nodes[1..], &["memory"]);
+    cluster.nodes[0].go_on();
+    until("it is closed", || scripting.call(&["PING"]).err());
+    assert_eq!(plain.info("persistence", "memory_only_resets"), "1");
+}
+
+#[test]
+fn a_crashed_node_gets_all_types_and_its_indexes_back_without_any_disk() {
+    const VALUE: &str = "jackdaws-love-my-big-sphinx-of-quartz-and-this-is-more-than-64-bytes-long";
+    let mut cluster = cluster();
+    let leader = cluster.leader(None);
+    let (mut client, crashed) = (cluster.nodes[leader].client(), (leader + 1) % 3);
+    assert_eq!(ask(&mut client, "FT.CREATE index SCHEMA name TEXT"), "OK");
+    for number in 0..200 {
+        for command in [
+            format!("SET string:{number} {VALUE} EX 1000"),
+            format!("HSET hash:{number} name {VALUE}"),
+            format!("RPUSH list {VALUE}"),
+            format!("SADD set {VALUE}{number}"),
+            format!("ZADD zset {number} {VALUE}{number}"),
+            format!("XADD stream * name {VALUE}"),
+            format!("JSON.SET json:{number} $ {{\"name\":\"{VALUE}\"}}"),
+        ] {
+            let reply = client.call(&Vec::from_iter(command.split(' ')));
+            assert!(!reply.expect("a reply").is_error(), "{command}");
+        }
+    }
+    restart(&mut cluster.nodes[crashed..=crashed], Signal::KILL);
+    until_keys(&cluster.nodes, &["memory"]);
+    cluster.wait_until_all_have_everything();
+    let mut local = cluster.nodes[crashed].client();
+    ask(&mut local, "READONLY");
+    assert_eq!(
+        ask(&mut local, "DEBUG DIGEST"),
+        ask(&mut client, "DEBUG DIGEST")
+    );
+    until("the index has the keys", || {
+        let found = local.lines(&["FT.SEARCH", "index", "sphinx", "LIMIT", "0", "0"]);
+        (found == ["200"]).then_some(())
+    });
+    assert!(
+        !cluster
+            .nodes
+            .iter()
+            .any(|node| is_on_disk(node.dir(), VALUE))
+    );
 }
 
 #[test]

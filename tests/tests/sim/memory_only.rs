@@ -1,6 +1,7 @@
 //! `memory-only`: what each kind of failure costs, and a sabotage for each invariant of docs/design/memory-only.md.
 
 use state_machine::KeyState;
+use storage::level::MEMORY_ONLY;
 use storage::proto::command::MemberAction;
 use tests::sim::{Client, Options, Outcome, Sabotage, World, swarm};
 
@@ -15,10 +16,14 @@ const NEEDLESS_RESET: &str = "the cluster has gone on empty";
 
 /// A cluster whose writes are only in memory, with its leader and its followers.
 fn cache(sabotage: Sabotage) -> (World, [u64; 3]) {
-    let mut world = World::new(Options {
+    cache_with(Options {
         sabotage,
         ..Options::memory_only(1)
-    });
+    })
+}
+
+pub(super) fn cache_with(options: Options) -> (World, [u64; 3]) {
+    let mut world = World::new(options);
     let leader = world.elect();
     world.wait_for_stubs();
     (0..=VALUE).for_each(|value| world.write(leader, 1, value));
@@ -26,7 +31,7 @@ fn cache(sabotage: Sabotage) -> (World, [u64; 3]) {
     (world, [leader, leader % 3 + 1, (leader + 1) % 3 + 1])
 }
 
-fn kill_and_restart(world: &mut World, stores: &[u64]) {
+pub(super) fn kill_and_restart(world: &mut World, stores: &[u64]) {
     stores.iter().for_each(|it| world.kill(*it));
     stores.iter().for_each(|it| world.restart(*it));
 }
@@ -67,7 +72,7 @@ fn read_and_check(world: &mut World) -> Option<u64> {
     value
 }
 
-fn assert_whole(world: &mut World) {
+pub(super) fn assert_whole(world: &mut World) {
     assert_eq!(
         (read_and_check(world), world.resets()),
         (Some(VALUE), 0),
@@ -241,6 +246,41 @@ fn a_setting_that_is_stored_as_a_stub_is_noticed() {
     assert_noticed(kill_all, Sabotage::StubSettings, "a setting has gone back");
 }
 
+/// All nodes are killed when some definitions are in a checkpoint, and the others only in the log.
+fn kill_all_after_definitions(sabotage: Sabotage) {
+    let (mut world, nodes @ [leader, ..]) = cache(sabotage);
+    for (number, name) in [(1, "first"), (2, "second")] {
+        nodes.iter().for_each(|it| world.checkpoint(*it));
+        world.load_library(leader, number);
+        world.define(leader, &["FT.CREATE", name, "SCHEMA", "field", "TAG"]);
+        world.run_until(100, "they are executed", |world| {
+            world.definitions(leader) == (number as usize, number as usize)
+        });
+    }
+    for resets in 1..=2 {
+        kill_and_restart(&mut world, &nodes);
+        assert_eq!((read_and_check(&mut world), world.resets()), (None, resets));
+        assert_eq!(
+            nodes.map(|it| world.definitions(it)),
+            [(2, 2); 3],
+            "a definition is lost"
+        );
+        world.wait_for_stubs();
+        let leader = world.elect();
+        world.write(leader, 1, VALUE);
+        world.run_ms(100);
+    }
+}
+
+#[test]
+fn a_definition_that_is_stored_as_a_stub_is_noticed() {
+    assert_noticed(
+        kill_all_after_definitions,
+        Sabotage::StubSettings,
+        "a definition is lost",
+    );
+}
+
 #[test]
 fn a_stub_that_passes_for_an_empty_entry_is_noticed() {
     assert_noticed(kill_all, Sabotage::StoreStubsUnmarked, COMMITTED_TWICE);
@@ -289,9 +329,14 @@ fn a_witness_that_votes_for_an_older_log_is_noticed() {
     );
 }
 
-/// A follower becomes a witness while the leader has a full checkpoint that is older than that follower's log.
+/// A follower becomes a witness while the leader has a full checkpoint that is older than that follower's log. That needs a level at which
+/// snapshots are read from the disk.
 fn restart_beyond_the_checkpoint(sabotage: Sabotage) {
-    let (mut world, [leader, first, second]) = cache(sabotage);
+    let (mut world, [leader, first, second]) = cache_with(Options {
+        sabotage,
+        executes: MEMORY_ONLY,
+        ..Options::memory_only(1)
+    });
     kill_and_restart(&mut world, &[first]);
     world.wait_for_keys();
     world.run_ms(200);

@@ -13,6 +13,7 @@ mod levels;
 mod live_members;
 mod members;
 mod memory_only;
+mod memory_snapshots;
 mod paused_machines;
 mod placement;
 mod power;

@@ -24,6 +24,10 @@ impl Page {
         let number = address / bytes;
         Some(Self { bytes, number })
     }
+
+    fn is_sparse(self, live_bytes: u64) -> bool {
+        live_bytes * 100 < self.bytes as u64 * SPARSE_BELOW_PERCENT
+    }
 }
 
 /// The live bytes of each page.
@@ -59,7 +63,22 @@ impl PageCensus {
     /// The sparse pages, each with its live bytes.
     fn sparse(&self) -> impl Iterator<Item = (Page, u64)> {
         let pages = self.0.iter().map(|(page, live)| (*page, *live));
-        pages.filter(|(page, live)| live * 100 < page.bytes as u64 * SPARSE_BELOW_PERCENT)
+        pages.filter(|(page, live)| page.is_sparse(*live))
+    }
+
+    /// The live bytes of the pages that have been filled since an earlier census.
+    pub fn filled_since(&self, earlier: &Self) -> u64 {
+        let was_dense = |page: &Page| {
+            earlier
+                .0
+                .get(page)
+                .is_some_and(|live| !page.is_sparse(*live))
+        };
+        let filled = self
+            .0
+            .iter()
+            .filter(|(page, live)| !page.is_sparse(**live) && !was_dense(page));
+        filled.map(|(_, live)| live).sum()
     }
 
     /// Sums up the pages.
@@ -126,6 +145,8 @@ mod tests {
             let pages = census.choose(most_live_bytes);
             [1, 2, 3].map(|page| pages.hold(page * 64 * KB + 10, 1900))
         };
+        assert_eq!(census.filled_since(&PageCensus::default()), kilobytes(60));
+        assert_eq!(census.filled_since(&census), 0);
         assert_eq!(chosen(1), [false, true, false]);
         assert_eq!(chosen(u64::MAX), [true, true, false]);
     }

@@ -81,8 +81,7 @@ pub fn collect_own() {
     collect_at(Instant::now(), ASKED.load(Ordering::Relaxed));
 }
 
-/// Returns the pages that this thread has emptied to the system now, and asks all threads to collect. A thread that frees much memory calls it
-/// every few megabytes. Otherwise the next thread that allocates or collects would have to return them all, and it may serve clients.
+/// Returns the pages that this thread has emptied to the system now, and asks all threads to collect.
 pub fn release() {
     COLLECT.get().inspect(|collect| collect());
     ask_all();

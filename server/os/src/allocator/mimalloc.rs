@@ -10,10 +10,11 @@ use std::alloc::{GlobalAlloc, Layout};
 use std::ffi::{CStr, c_char, c_long, c_void};
 
 use libmimalloc_sys::{
-    mi_collect, mi_free, mi_good_size, mi_malloc, mi_malloc_aligned, mi_option_set_default,
-    mi_option_t, mi_realloc, mi_realloc_aligned, mi_stats_print_out, mi_usable_size, mi_zalloc,
-    mi_zalloc_aligned,
+    mi_collect, mi_free, mi_good_size, mi_malloc, mi_malloc_aligned, mi_option_set,
+    mi_option_set_default, mi_option_t, mi_realloc, mi_realloc_aligned, mi_stats_print_out,
+    mi_usable_size, mi_zalloc, mi_zalloc_aligned,
 };
+use parking_lot::Mutex;
 
 use super::{collect, large};
 
@@ -26,6 +27,9 @@ const PURGE_DELAY: mi_option_t = 15;
 
 /// Far below mimalloc's default of a second. Otherwise the memory that a checkpoint frees is still resident when the next one begins.
 const PURGE_DELAY_MS: c_long = 10;
+
+/// [`free_in_bulk`] treats less than this like any other memory. Returning it takes a few milliseconds.
+const BULK_BYTES: usize = 16 << 20;
 
 /// `mi_option_page_max_reclaim`: a thread that frees a block of a full page takes that page back, until it has this many of one size class.
 const PAGE_MAX_RECLAIM: mi_option_t = 41;
@@ -197,6 +201,30 @@ pub fn statistics() -> Vec<u8> {
     // SAFETY: `append` is called on this thread, before this returns.
     unsafe { mi_stats_print_out(Some(append), (&raw mut text).cast()) };
     text
+}
+
+/// Runs `free`, which frees about `bytes`, and returns that memory to the system.
+///
+/// Empty pages usually wait a moment, and then any thread returns all of them. One that serves clients could be busy with that for as long
+/// as `free` runs. So meanwhile each thread returns the pages that it empties, at once.
+pub fn free_in_bulk(bytes: usize, free: impl FnOnce()) {
+    static RUNNING: Mutex<usize> = Mutex::new(0);
+    #[expect(unsafe_code, reason = "mimalloc has no other way")]
+    let count = |change: isize| {
+        let mut running = RUNNING.lock();
+        *running = running.wrapping_add_signed(change);
+        let delay_ms = if *running > 0 { 0 } else { PURGE_DELAY_MS };
+        // SAFETY: stores one aligned word. Other threads read it anew for each page, and either value is valid at any time.
+        unsafe { mi_option_set(PURGE_DELAY, delay_ms) };
+    };
+    if bytes < BULK_BYTES {
+        free();
+    } else {
+        count(1);
+        free();
+        count(-1);
+    }
+    collect::ask_all();
 }
 
 #[expect(unsafe_code, reason = "mimalloc has no other way")]

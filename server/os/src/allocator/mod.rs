@@ -10,4 +10,4 @@ pub use census::{Fragmentation, PageCensus, SparsePages};
 pub use collect::{
     POOL_KEEP_ALIVE, ask_all, ask_for_freed, collect_if_asked, collect_own, note_freed, release,
 };
-pub use mimalloc::{Mimalloc, set_up, statistics};
+pub use mimalloc::{Mimalloc, free_in_bulk, set_up, statistics};

@@ -43,12 +43,9 @@ pub(crate) fn run(
             CheckpointJob::Checkpoint(checkpoint) => checkpoint,
             CheckpointJob::Garbage(garbage) => {
                 let objects = garbage.iter().map(Garbage::objects).sum();
-                for garbage in garbage {
-                    garbage.free(allocator::release);
-                }
+                free(garbage);
                 stats.objects_freed.fetch_add(objects, Ordering::Relaxed);
                 stats.objects_to_free.fetch_sub(objects, Ordering::Release);
-                allocator::ask_all();
                 continue;
             }
             CheckpointJob::Reclaim(least) => {
@@ -107,6 +104,12 @@ fn with_room<T>(
             return Ok(None);
         }
     }
+}
+
+/// Frees garbage, and returns its memory to the system.
+pub(super) fn free(garbage: Vec<Garbage>) {
+    let bytes = garbage.iter().map(Garbage::bytes).sum();
+    allocator::free_in_bulk(bytes, || garbage.into_iter().for_each(Garbage::free));
 }
 
 #[cfg(test)]

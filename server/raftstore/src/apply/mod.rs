@@ -617,10 +617,7 @@ impl ApplyWorker {
         self.machine.note_replaced(&place)?;
         drop(place);
         // Readers do not wait for this. It ends before the Peer asks for its next snapshot, which needs the memory.
-        for garbage in replaced.into_garbage() {
-            garbage.free(allocator::release);
-        }
-        allocator::ask_all();
+        checkpoint::free(replaced.into_garbage());
         (self.loading, self.replacing) = (true, false);
         self.next_checkpoint();
         Ok(())

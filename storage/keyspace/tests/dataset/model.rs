@@ -10,6 +10,8 @@ use storage::ids::DbIndex;
 use super::support::Bench;
 use crate::dataset::content::{Content, Item};
 
+mod capture;
+mod defrag;
 mod memory_only;
 mod operations;
 mod sequences;
@@ -535,6 +537,7 @@ impl World {
             Op::Promote => {
                 self.bench.dataset.promote(8, false).unwrap();
             }
+            Op::Defragment { nth } => self.defragment(nth),
             Op::CleanUp => self.clean_up(),
             Op::Reopen => {
                 self.finish();
@@ -775,7 +778,7 @@ proptest! {
             World::new(Bench::memory().raised()),
         );
         for op in &ops {
-            let own = matches!(op, Op::DropCold { .. } | Op::DropAll | Op::LoadNext { .. } | Op::Promote | Op::Get { .. });
+            let own = matches!(op, Op::DropCold { .. } | Op::DropAll | Op::LoadNext { .. } | Op::Promote | Op::Defragment { .. } | Op::Get { .. });
             if matches!(op, Op::Reopen | Op::DeleteExpired) {
                 continue;
             }

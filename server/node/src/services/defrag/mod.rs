@@ -95,6 +95,32 @@ fn measure(shared: &Shared) -> Option<(u64, u64)> {
     Some((overhead_bytes, data_bytes))
 }
 
+/// A number that changes with each executed entry.
+fn log_position(shared: &Shared) -> u64 {
+    let regions = shared.regions.each();
+    regions.iter().map(|it| it.events().executed().get()).sum()
+}
+
+/// The state before a pass that has moved values.
+struct LastPass {
+    census: PageCensus,
+    /// The waste that is left if the pass has freed half of what it aimed at.
+    expected_bytes: u64,
+    position: u64,
+}
+
+impl LastPass {
+    /// False if values have only moved from one sparse page to another. Writes may have made new holes meanwhile, by replacing values with
+    /// others of another size. Those fill as much memory in other pages.
+    fn has_gained(&self, census: &PageCensus, position: u64) -> bool {
+        let replaced_bytes = match position == self.position {
+            true => 0,
+            false => census.filled_since(&self.census),
+        };
+        census.fragmentation().reclaimable_bytes <= self.expected_bytes + replaced_bytes
+    }
+}
+
 /// One run, on a thread that may block.
 struct Run {
     shared: Arc<Shared>,
@@ -113,22 +139,29 @@ impl Run {
         let shared = Arc::clone(&self.shared);
         let stats = &shared.store.stats.defrag;
         let mut outcome = Outcome::default();
-        // The pass before must have freed at least half of what it aimed at, or values only move from one sparse page to another.
-        let mut expected_bytes = u64::MAX;
+        let mut last: Option<LastPass> = None;
         while let Some(census) = self.take_census() {
             let found = census.fragmentation();
             stats.note_fragmentation(found);
             let left_bytes =
                 Some(found.reclaimable_bytes).filter(|it| *it >= self.least_gain_bytes);
-            let has_gained = found.reclaimable_bytes <= expected_bytes;
-            outcome.has_gained |= has_gained && expected_bytes < u64::MAX;
+            let position = log_position(&shared);
+            let has_gained = last.take().map(|it| it.has_gained(&census, position));
+            outcome.has_gained |= has_gained == Some(true);
             outcome.left_bytes = left_bytes.unwrap_or(0);
             let settings = shared.store.config.load().defrag;
-            if left_bytes.is_none() || !has_gained || !(settings.is_on || self.is_requested) {
+            if left_bytes.is_none()
+                || has_gained == Some(false)
+                || !(settings.is_on || self.is_requested)
+            {
                 break;
             }
             let pages = census.choose((found.allocated_bytes / MOVED_PARTS).max(LEAST_MOVED_BYTES));
-            expected_bytes = found.reclaimable_bytes - pages.reclaimable_bytes / 2;
+            last = Some(LastPass {
+                census,
+                expected_bytes: found.reclaimable_bytes - pages.reclaimable_bytes / 2,
+                position,
+            });
             (stats.running_percent).store(settings.cpu_percent, Ordering::Relaxed);
             self.pass(
                 &mut |block| pages.hold(block.address, block.bytes),

@@ -23,9 +23,6 @@ use crate::types::{Kind, Mover};
 /// Objects with more elements than this are freed on another thread. Smaller ones are not worth the message.
 const GARBAGE_MIN_ELEMENTS: usize = 64;
 
-/// See [`Garbage::free`].
-const RELEASE_BYTES: usize = 4 << 20;
-
 /// Invariants: memory holds a subset of the keys. Every other key is on disk or in `unsaved_cold_keys`. A flat value stays in memory
 /// until a checkpoint has written it. `counts` and `expiring` count all keys, in memory or not.
 #[derive(Default)]
@@ -478,6 +475,12 @@ impl Database {
         let bytes = std::mem::take(&mut self.entry_bytes) + std::mem::take(&mut self.table_bytes);
         Garbage {
             objects: std::mem::take(&mut self.resident) + self.discarded.len() as u64,
+            bytes: bytes
+                + self
+                    .discarded
+                    .iter()
+                    .map(Entry::allocated_bytes)
+                    .sum::<usize>(),
             slots: (self.captures).before_flush(std::mem::take(&mut self.slots), bytes),
             _expiry: std::mem::take(&mut self.expiry),
             _field_expiry: std::mem::take(&mut self.field_expiry),
@@ -526,6 +529,7 @@ fn head(entry: &Entry, index: LogIndex) -> RecordHeader<'_> {
 #[derive(Default)]
 pub struct Garbage {
     objects: u64,
+    bytes: usize,
     slots: Arc<Vec<SlotTable>>,
     _expiry: ExpiryIndex,
     _field_expiry: ExpiryIndex,
@@ -541,6 +545,11 @@ impl Garbage {
         self.objects
     }
 
+    /// The memory of its keys and values.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Garbage that consists of search indexes.
     pub(crate) fn of_indexes(indexes: Indexes) -> Self {
         Self {
@@ -549,30 +558,22 @@ impl Garbage {
         }
     }
 
-    /// Frees it, and calls `release` every few megabytes. Keys are freed in the order of their addresses, so pages become empty one after the
-    /// other. In any other order, nearly all pages would become empty at the very end.
-    pub fn free(self, release: impl Fn()) {
+    /// Frees it. Keys are freed in the order of their addresses, so pages become empty one after the other. In any other order, new keys
+    /// would be scattered over all of them meanwhile.
+    pub fn free(self) {
         let tables = Arc::into_inner(self.slots).unwrap_or_default();
         let mut entries = Vec::with_capacity(tables.iter().map(SlotTable::len).sum());
         for mut table in tables {
             table.extract(|_, _| true, |_, entry| entries.push(entry));
         }
         entries.sort_unstable_by_key(Entry::address);
-        let mut freed_bytes = 0;
-        for entry in entries {
-            freed_bytes += entry.allocated_bytes();
-            drop(entry);
-            if freed_bytes >= RELEASE_BYTES {
-                release();
-                freed_bytes = 0;
-            }
-        }
     }
 
     /// Garbage that consists of single entries.
     pub(crate) fn of(entries: Vec<Entry>) -> Self {
         Self {
             objects: entries.len() as u64,
+            bytes: entries.iter().map(Entry::allocated_bytes).sum(),
             _entries: entries,
             ..Self::default()
         }

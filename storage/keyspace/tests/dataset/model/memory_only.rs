@@ -1,18 +1,34 @@
-//! The same operations while flat values get no records, with fills that begin and end at any point.
+//! The same operations while values get no records, with fills that begin and end at any point.
 
 use proptest::prelude::*;
 use storage::ids::{LogIndex, Term};
 
 use super::operations::{Op, op};
+use super::sequences::ListStep;
 use super::{Model, World, check_leftovers, config};
 use crate::dataset::support::Bench;
 
 /// So small that a step of a fill takes a key or two.
 const LIMIT_BYTES: usize = 2 << 10;
 
+/// Any operation, or one that takes a list across the size from which a collection has records.
+pub(super) fn op_of_any_size() -> impl Strategy<Value = Op> {
+    let push = proptest::collection::vec(200_000..400_000usize, 1..5);
+    let step = prop_oneof![
+        (any::<bool>(), push).prop_map(|(head, lengths)| ListStep::Push { head, lengths }),
+        (any::<bool>(), 1..4usize).prop_map(|(head, count)| ListStep::Pop { head, count }),
+    ];
+    let large = step.prop_map(|step| Op::List {
+        db: 0,
+        key: 0,
+        step,
+    });
+    prop_oneof![15 => op(), 1 => large]
+}
+
 impl World {
     /// One round of the apply worker.
-    fn step(&mut self, may_omit: bool) {
+    pub(super) fn step(&mut self, may_omit: bool) {
         let dataset = &mut self.bench.dataset;
         dataset.load_again();
         dataset.load_next(100).unwrap();
@@ -35,7 +51,7 @@ impl World {
     }
 
     /// Fills, and opens the full checkpoint.
-    fn save_and_reopen(&mut self) {
+    pub(super) fn save_and_reopen(&mut self) {
         let digest = self.bench.dataset.digest().unwrap();
         while !self.bench.dataset.has_all_records() {
             self.step(false);
@@ -53,7 +69,7 @@ proptest! {
     #![proptest_config(config(48))]
 
     #[test]
-    fn a_full_checkpoint_equals_the_memory(steps in proptest::collection::vec((op(), 0..60u8), 1..200)) {
+    fn a_full_checkpoint_equals_the_memory(steps in proptest::collection::vec((op_of_any_size(), 0..60u8), 1..200)) {
         let (mut world, mut may_omit) = (World::new(Bench::memory().raised()), true);
         let mut ops = Vec::new();
         for (op, draw) in steps {
@@ -100,4 +116,36 @@ fn flat_values_leave_the_disk_and_come_back_with_a_fill() {
     assert!(world.bench.dataset.durable().is_err());
     world.save_and_reopen();
     assert_eq!(world.bench.live_bytes(), 2 * of_one);
+}
+
+#[test]
+fn a_collection_has_records_only_while_it_is_very_large() {
+    let mut world = World::new(Bench::memory().raised());
+    (0..3).for_each(|_| world.step(true));
+    let mut bytes_after = |step| {
+        let edit = Op::List {
+            db: 0,
+            key: 0,
+            step,
+        };
+        [edit, Op::Freeze, Op::Finish]
+            .iter()
+            .for_each(|op| world.run(op));
+        world.bench.clean_up();
+        world.check();
+        world.bench.live_bytes()
+    };
+    let push = |count| ListStep::Push {
+        head: true,
+        lengths: vec![100_000; count],
+    };
+    let pop = |count| ListStep::Pop { head: true, count };
+    assert_eq!(bytes_after(push(6)), 0);
+    assert!(bytes_after(push(6)) > 1_200_000);
+    assert!(
+        bytes_after(pop(5)) > 700_000,
+        "it does not switch back and forth at one size"
+    );
+    bytes_after(pop(5));
+    assert_eq!(bytes_after(pop(1)), 0);
 }

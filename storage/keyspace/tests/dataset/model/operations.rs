@@ -117,6 +117,10 @@ pub(super) enum Op {
         budget: usize,
     },
     Promote,
+    /// Moves every allocation whose number in the pass is a multiple of `nth`.
+    Defragment {
+        nth: u64,
+    },
     CleanUp,
     Reopen,
 }
@@ -171,6 +175,7 @@ pub(super) fn op() -> impl Strategy<Value = Op> {
         1 => Just(Op::DropAll),
         2 => (1..20usize).prop_map(|budget| Op::LoadNext { budget }),
         1 => Just(Op::Promote),
+        2 => (1..4u64).prop_map(|nth| Op::Defragment { nth }),
         1 => Just(Op::CleanUp),
         1 => Just(Op::Reopen),
     ]

@@ -7,7 +7,9 @@ use super::{BoxedValue, Entry, SHARED_VEC_BYTES};
 use crate::dataset::memory::collection::LargeValue;
 use crate::types::{Block, Mover};
 
-/// A collection is copied if at least its bytes divided by this should move.
+/// A collection up to this size is copied if any of its allocations should move. Even a small one would keep its page.
+const CHEAP_COPY_BYTES: usize = 64 << 10;
+/// A larger one is copied if at least its bytes divided by this should move.
 const MOVED_PARTS: usize = 4;
 
 impl Entry {
@@ -66,7 +68,12 @@ fn relocate_collection(object: &mut LargeValue, mover: &mut Mover<'_>) {
         }
     });
     let bytes = object.memory_bytes();
-    if sparse_bytes > bytes / MOVED_PARTS && mover.charge(bytes) {
+    let ignored_bytes = if bytes > CHEAP_COPY_BYTES {
+        bytes / MOVED_PARTS
+    } else {
+        0
+    };
+    if sparse_bytes > ignored_bytes && mover.charge(bytes) {
         *object = object.duplicate();
     }
 }
