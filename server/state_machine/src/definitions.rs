@@ -8,6 +8,7 @@ use bytes::BytesMut;
 use commands::spec::Flags;
 use commands::spread::{Cover, Spread};
 use storage::ids::LogIndex;
+use storage::level::{KEPT_DEFINITIONS, Level};
 use storage::proto::command::{RaftCmdRequest, Request, Transaction};
 
 use crate::{Call, Machine, RequestKind, framing, transaction};
@@ -74,14 +75,18 @@ fn push_definitions(request: &Request, kept: &mut Vec<Request>) -> storage::Resu
 
 impl Machine {
     /// A Reset with this replica's definitions, as they will be when it has executed its whole log. `entries_after` returns the entries
-    /// after an index that are stored whole.
+    /// after an index that are stored whole. Below [`KEPT_DEFINITIONS`] the Reset has none.
     pub fn reset_with_definitions(
         &self,
         entries_after: impl FnOnce(LogIndex) -> storage::Result<Vec<RaftCmdRequest>>,
     ) -> storage::Result<RaftCmdRequest> {
-        let (definitions, applied) = {
+        let (definitions, applied, mut level) = {
             let dataset = self.dataset.read();
-            (dataset.definitions(), dataset.apply_state().applied_index)
+            (
+                dataset.definitions(),
+                dataset.apply_state().applied_index,
+                dataset.level(),
+            )
         };
         let mut reset = RaftCmdRequest {
             resets: true,
@@ -89,12 +94,16 @@ impl Machine {
             ..RaftCmdRequest::default()
         };
         for entry in entries_after(LogIndex(applied))? {
+            level = level.max(Level(entry.raise_level));
             if entry.resets {
                 (reset.definitions, reset.requests) = (entry.definitions, Vec::new());
             }
             for request in &entry.requests {
                 push_definitions(request, &mut reset.requests)?;
             }
+        }
+        if level < KEPT_DEFINITIONS {
+            reset.definitions = None;
         }
         Ok(reset)
     }

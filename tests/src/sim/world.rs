@@ -433,7 +433,9 @@ impl World {
             let members = world.member_nodes();
             let mut applied = members.iter().map(|node| node.applied());
             let first = applied.next();
+            // A follower that was far behind gives up its keys before it gets new ones.
             applied.all(|other| Some(other) == first)
+                && members.iter().all(|node| world.has_keys(node.store.get()))
         });
         self.assert_equal_digests();
     }

@@ -13,7 +13,6 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{GetEntriesContext, INVALID_INDEX, ProgressState};
 use state_machine::decode_entry;
 use storage::ids::StoreId;
-use storage::level::KEPT_DEFINITIONS;
 use storage::peer_storage::{RESET_CONTEXT, SYNCED_CONTEXT};
 use storage::proto::command::{LogEnd, RaftCmdRequest, RaftMessage};
 
@@ -34,8 +33,7 @@ impl Peer {
 
     /// The definitions that this leader's Reset is to carry. Its whole log is committed together with the Reset.
     pub(crate) fn kept_by_reset(&self) -> RaftCmdRequest {
-        let machine = self.memory_only.machine.as_ref();
-        let Some(machine) = machine.filter(|_| self.levels.in_force >= KEPT_DEFINITIONS) else {
+        let Some(machine) = &self.memory_only.machine else {
             return RaftCmdRequest::default();
         };
         let log = &self.raw.raft.raft_log;
