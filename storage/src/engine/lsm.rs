@@ -43,7 +43,6 @@ mod journal;
 mod keeper;
 mod memtable;
 mod obsolete;
-mod presync;
 mod reclaim;
 mod repair;
 mod reread;
@@ -52,6 +51,7 @@ mod resume;
 mod running_reads;
 mod space;
 mod strays;
+mod syncer;
 mod trim;
 mod usage;
 mod verify;
@@ -61,6 +61,7 @@ mod zeros;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::channel;
 use std::sync::{Arc, OnceLock};
 
@@ -92,9 +93,9 @@ use high_water::{HighWaterFile, HighWaterMark};
 use keeper::FileKeeper;
 use obsolete::Obsolete;
 pub use obsolete::ObsoleteFilter;
-use presync::Presync;
 use running_reads::RunningReads;
 use space::{CHECK_BYTES, DiskSpace};
+use syncer::JournalSyncer;
 use trim::Trimmer;
 use usage::DiskUsage;
 use view::{LsmView, detached};
@@ -242,7 +243,7 @@ pub struct LsmEngine {
     /// Present if batches go to a journal.
     high_water: Option<HighWaterFile>,
     /// Present if writes are not synced one by one.
-    presync: Option<Presync>,
+    syncer: Option<Arc<JournalSyncer>>,
     keeper: Arc<FileKeeper>,
     /// Held while a snapshot is being opened.
     opening: Arc<RwLock<()>>,
@@ -308,7 +309,9 @@ impl LsmEngine {
         let high_water = (!options.ingests).then(|| HighWaterFile::open(dir));
         let high_water = high_water.transpose()?;
         let failure = Arc::default();
-        let presync = options.unsynced_tail.then(|| Presync::new(dir));
+        let syncer = options
+            .unsynced_tail
+            .then(|| Arc::new(JournalSyncer::new(dir)));
         let usage = Arc::new(DiskUsage::new(&keyspace, (!options.ingests).then_some(dir)));
         let find_deleted = deleted::inspection(dir, &keyspace, &failure);
         let measured = Arc::clone(&usage);
@@ -344,7 +347,8 @@ impl LsmEngine {
                 failure: Arc::clone(&failure),
                 closing,
                 obsolete: Arc::clone(&obsolete),
-                presync: presync.clone(),
+                syncer: syncer.clone(),
+                postpones: Arc::default(),
                 space: space.clone(),
                 keeper: Arc::clone(&keeper),
                 before_rest: options.before_rest,
@@ -361,7 +365,7 @@ impl LsmEngine {
             compactor,
             appender,
             high_water,
-            presync,
+            syncer,
             keeper,
             opening,
             space,
@@ -548,15 +552,24 @@ impl Engine for LsmEngine {
     }
 
     fn sync(&self) -> Result<()> {
-        self.sync_ahead()?;
-        self.persist(PersistMode::SyncData)
-            .map_err(|error| self.failure.record(engine_error(error)))
+        self.failure.check()?;
+        let fail = |error| self.failure.record(engine_error(error));
+        let Some(syncer) = &self.syncer else {
+            return self.persist(PersistMode::SyncData).map_err(fail);
+        };
+        let mark = self.appender.last_batch();
+        syncer.sync(&self.failure)?;
+        // The system reports a failed write only to descriptors that were open then. So fjall may have met one that this sync has not.
+        self.appender.between_writes(|| self.failure.check())?;
+        self.database.persist(PersistMode::Buffer).map_err(fail)?;
+        self.raise_high_water(mark);
+        Ok(())
     }
 
-    fn sync_ahead(&self) -> Result<()> {
-        self.failure.check()?;
-        let synced = self.presync.as_ref().map_or(Ok(()), Presync::run);
-        synced.map_err(|error| self.failure.record(error.into()))
+    fn postpone_flushes(&self, postpones: bool) {
+        if let Some(trimmer) = &self.trimmer {
+            trimmer.postpones.store(postpones, Ordering::Relaxed);
+        }
     }
 
     fn try_ingest(&self, records: FallibleRecords<'_>) -> Result<()> {
@@ -757,7 +770,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_before_and_after_an_early_sync_survive_reopening() {
+    fn writes_before_and_after_a_sync_survive_reopening() {
         let dir = tempfile::tempdir().unwrap();
         let options = LsmOptions {
             unsynced_tail: true,
@@ -765,7 +778,7 @@ mod tests {
         };
         let engine = LsmEngine::open(dir.path(), options.clone()).unwrap();
         put(&engine, 0..100);
-        engine.sync_ahead().unwrap();
+        engine.sync().unwrap();
         put(&engine, 100..200);
         engine.forget(&0u32.to_be_bytes(), &50u32.to_be_bytes());
         engine.sync().unwrap();

@@ -132,13 +132,11 @@ pub trait Engine: Reader + 'static {
     /// After any other error the engine refuses every further write: a failed fsync is never retried, because the
     /// system may report success the second time without having written anything.
     fn write(&self, batch: WriteBatch, durability: Durability) -> Result<()>;
-    /// Makes everything written so far durable.
+    /// Makes everything written so far durable. If writes are not synced one by one, they go on meanwhile.
     fn sync(&self) -> Result<()>;
-    /// Sends unsynced writes to the disk while other threads go on writing, so that the next sync has little left to do. It guarantees
-    /// nothing, and does nothing if each write is synced.
-    fn sync_ahead(&self) -> Result<()> {
-        Ok(())
-    }
+    /// Tells whether syncs are so slow that writes should not wait for one. The engine then puts off the upkeep that needs such a sync, as
+    /// far as its memory and its restart time allow.
+    fn postpone_flushes(&self, _postpones: bool) {}
     /// Adds sorted records atomically; they override earlier writes. When it returns, the records and all earlier writes are durable. Fails
     /// like [`Engine::write`].
     fn ingest(&self, records: SortedRecords<'_>) -> Result<()> {

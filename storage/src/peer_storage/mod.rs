@@ -135,6 +135,7 @@ pub struct PeerStorage {
     last_index: LogIndex,
     last_term: Term,
     staged: StagedChanges,
+    truncation: compact::Truncation,
     in_flight: Option<InFlightWrites>,
     installation: Option<Installation>,
     cache: LogCache,

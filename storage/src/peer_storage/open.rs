@@ -73,6 +73,7 @@ impl PeerStorage {
             last_index: LogIndex(state.last_index),
             last_term: Term(state.last_term),
             staged: Default::default(),
+            truncation: Default::default(),
             in_flight: None,
             installation: None,
             cache: LogCache::default(),

@@ -6,6 +6,7 @@
 
 use prost::Message as _;
 
+use super::compact::Truncation;
 use super::{PeerStorage, forget_log, read_required};
 use crate::engine::{Durability, Engine, WriteBatch};
 use crate::ids::{LogIndex, RegionId};
@@ -27,6 +28,8 @@ pub(super) struct StagedChanges {
     /// The Region's new state. Of several writes in one commit, only the last state is stored.
     pub(super) state: Option<RaftLocalState>,
     pub(super) must_sync: bool,
+    /// The state has a higher truncated index than the one before.
+    pub(super) compacts: bool,
     /// After the commit, the engine may drop the entries up to this index.
     pub(super) truncated: Option<LogIndex>,
     /// The batch has whole entries in place of their stubs.
@@ -84,7 +87,8 @@ impl LogWrite {
     /// Compacts the stored log ahead of the writes that wait for disk space, because they may need the space that this frees. That is safe:
     /// only entries that were written can be truncated, and the state that follows has the same truncated index, or a later one.
     fn truncate_early(&self, raft: &dyn Engine) -> Result<()> {
-        let (Some(staged), Some(_)) = (&self.staged.state, self.staged.truncated) else {
+        let frees_space = self.staged.compacts || self.staged.truncated.is_some();
+        let Some(staged) = self.staged.state.as_ref().filter(|_| frees_space) else {
             return Ok(());
         };
         let key = keys::raft_state(self.region);
@@ -99,7 +103,7 @@ impl LogWrite {
         let mut batch = WriteBatch::new();
         batch.put(key, state.encode_to_vec());
         raft.write(batch, Durability::Synced)?;
-        self.forget(raft);
+        forget_log(raft, self.region, LogIndex(staged.truncated_index));
         Ok(())
     }
 
@@ -131,6 +135,9 @@ impl PeerStorage {
     /// Reports that all writes from [`Self::take_write`] are committed.
     pub fn on_written(&mut self) {
         self.in_flight = None;
+        if self.truncation == Truncation::Unwritten && !self.staged.compacts {
+            self.truncation = Truncation::Written;
+        }
     }
 
     /// Whether a write was taken, and is not committed yet.

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use resp::Frame;
 use rustix::process::Signal;
 use tests::process::{Client, Cluster, Load, Server, until};
 
@@ -59,6 +60,14 @@ fn serving(node: &Server) -> Client {
         (ask(&mut client, "EXISTS -") == "0").then_some(())
     });
     client
+}
+
+/// The number of keys that match a query.
+fn found(client: &mut Client, index: &str, query: &str) -> i64 {
+    match client.call(&["FT.SEARCH", index, query, "LIMIT", "0", "0"]) {
+        Ok(Frame::Array(items)) if let [Frame::Integer(count)] = items[..] => count,
+        other => panic!("{other:?}"),
+    }
 }
 
 fn is_on_disk(path: &Path, text: &str) -> bool {
@@ -119,7 +128,7 @@ fn a_cluster_that_was_killed_goes_on_empty_and_says_so() {
                 .starts_with("NOSCRIPT")
         );
         assert_eq!(ask(&mut client, "FCALL seven 0"), "7");
-        assert_eq!(client.lines(&["FT.SEARCH", "alias", "*"]), ["0"]);
+        assert_eq!(found(&mut client, "alias", "*"), 0);
         until("the setting is in force", || {
             (client.lines(&["CONFIG", "GET", "hash-max-listpack-entries"])[1] == "700")
                 .then_some(())
@@ -181,8 +190,7 @@ fn a_crashed_node_gets_all_types_and_its_indexes_back_without_any_disk() {
         ask(&mut client, "DEBUG DIGEST")
     );
     until("the index has the keys", || {
-        let found = local.lines(&["FT.SEARCH", "index", "sphinx", "LIMIT", "0", "0"]);
-        (found == ["200"]).then_some(())
+        (found(&mut local, "index", "sphinx") == 200).then_some(())
     });
     assert!(
         !cluster

@@ -70,10 +70,6 @@ pub(crate) fn run(
                 stats
                     .events
                     .record(LatencyEvent::Checkpoint, started.elapsed());
-                // Compacting the log begins with an fsync, on a thread that others wait for. Syncing here keeps that one short.
-                if let Err(error) = engines.raft.sync_ahead() {
-                    fatal("fsync of the Raft log failed", &error);
-                }
                 apply.push(ApplyMessage::CheckpointDone(done));
                 allocator::collect_own();
             }

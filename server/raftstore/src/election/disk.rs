@@ -6,7 +6,8 @@
 //! | has not finished a read or write for [`HUNG_TIMEOUTS`] election timeouts | counts that time as its latency, so the same rule applies |
 //! | has not finished it for [`STALLED_TIMEOUTS`] election timeouts, or has no room for the log | is *stalled* |
 //!
-//! The first two rules compare disks, so equally slow disks cause no elections. A stalled Peer sends nothing, and accepts only heartbeats,
+//! The first two rules compare disks, so equally slow disks cause no elections. The first does not apply with `memory-only`, where no write
+//! waits for a sync, but an election does. A stalled Peer sends nothing, and accepts only heartbeats,
 //! from which it learns who leads. To the others it looks like a node that is down. Its own clients' requests go to the leader.
 //!
 //! Space runs out in two steps. From [`DiskRoom::Low`] on, the leader refuses writes that need more space. It proposes only deletions, so
@@ -223,9 +224,14 @@ impl Peer {
 
     /// Called once a tick: a leader with a slow or full disk hands over.
     pub(crate) fn tick_disk(&mut self, now: Now) {
-        let (hung_us, disks) = (self.hung_us(), &mut self.disks);
+        let (hung_us, omits_data) = (self.hung_us(), self.storage().omits_data());
+        let disks = &mut self.disks;
+        let is_slow = match omits_data {
+            true => disks.wait_us >= hung_us,
+            false => disks.is_slow(hung_us),
+        };
         disks.wait_ticks = disks.wait_ticks.saturating_sub(1);
-        if (!disks.is_slow(hung_us) && disks.own_room == DiskRoom::Enough)
+        if (!is_slow && disks.own_room == DiskRoom::Enough)
             || disks.wait_ticks > 0
             || !self.is_leader()
             || self.is_changing()

@@ -69,19 +69,21 @@ impl Peer {
         self.synced.wanted = self.synced.wanted.max(index);
     }
 
-    /// Whether a client waits for entries that this log has but has not synced, and no sync is running.
+    /// Whether a client waits for entries that this log has but has not synced, and no sync is running; or a compaction waits for a sync.
     pub fn needs_sync(&self) -> bool {
         let wanted = self.synced.wanted.min(self.written_last());
-        self.synced.own < wanted && self.synced.pending.is_none()
+        (self.synced.own < wanted && self.synced.pending.is_none()) || self.storage().needs_sync()
     }
 
     /// Notes the start of a sync of everything written so far.
     pub fn sync_begins(&mut self) {
         self.synced.pending = Some(self.written_last());
+        self.raw.mut_store().sync_begins();
     }
 
     /// Notes the end of the last sync.
     pub fn sync_ended(&mut self) {
+        self.raw.mut_store().sync_ended();
         if let Some(index) = self.synced.pending.take() {
             self.synced.own = self.synced.own.max(index);
         }

@@ -121,6 +121,11 @@ impl Appender {
         self.end.lock().written_bytes > ROTATION_BYTES
     }
 
+    /// Whether the next journal must begin soon, because a restart reads this one into memory.
+    pub(super) fn is_too_long(&self) -> bool {
+        self.end.lock().written_bytes > 2 * ROTATION_BYTES
+    }
+
     /// Seals the memtable. If fjall's thread then begins a new journal, writes wait for it, because it has no blocks yet.
     pub(super) fn seal_memtable(&self, keyspace: &Keyspace) -> fjall::Result<()> {
         let mut end = self.end.lock();

@@ -11,6 +11,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
@@ -24,8 +25,8 @@ use super::failure::EngineFailure;
 use super::keeper::FileKeeper;
 use super::memtable::LivePart;
 use super::obsolete::Obsolete;
-use super::presync::Presync;
 use super::space::DiskSpace;
+use super::syncer::JournalSyncer;
 use crate::Result;
 
 /// From this size on, the memtable is flushed even if no checkpoint ends.
@@ -33,6 +34,12 @@ const NEARLY_FULL_BYTES: u64 = super::LOG_MEMTABLE_BYTES / 8 * 7;
 
 /// Writes wait for a copy, about a microsecond for each pair. A memtable with more live pairs is flushed instead.
 pub(super) const MOST_COPIED_PAIRS: usize = 4096;
+
+/// The same while flushes are postponed, because they would make writes wait even longer.
+const MOST_COPIED_PAIRS_INSTEAD_OF_FLUSH: usize = 256 << 10;
+
+/// A flush begins with a sync that blocks writes. So many syncs before it keep that one short: each covers the writes made during the last.
+const EARLY_SYNCS: usize = 2;
 
 /// A memtable is left alone until its size divided by this is dead. Otherwise each of many Regions would cause a copy.
 const DEAD_PARTS: u64 = 4;
@@ -57,19 +64,25 @@ enum TrimRequest {
     CheckSize,
 }
 
-/// The thread that trims. The second channel only closes.
-pub(super) struct Trimmer(Background<(Sender<TrimRequest>, Sender<()>)>);
+/// The handle of the thread that trims.
+pub(super) struct Trimmer {
+    /// The second channel only closes.
+    thread: Background<(Sender<TrimRequest>, Sender<()>)>,
+    /// Shared with [`TrimWorker::postpones`].
+    pub(super) postpones: Arc<AtomicBool>,
+}
 
 impl Trimmer {
     /// Starts the thread. `open` is the other end of [`TrimWorker::closing`].
     pub(super) fn start(worker: TrimWorker, open: Sender<()>) -> Result<Self> {
         let (requests, received) = channel();
+        let postpones = Arc::clone(&worker.postpones);
         let thread = Background::spawn("trim", (requests, open), move || {
             if let Err(error) = worker.run(&received) {
                 worker.failure.record(error);
             }
         })?;
-        Ok(Self(thread))
+        Ok(Self { thread, postpones })
     }
 
     /// Tells the thread that the range from `start` on was forgotten.
@@ -85,7 +98,7 @@ impl Trimmer {
     }
 
     fn send(&self, request: TrimRequest) {
-        let (requests, _) = &self.0.sender;
+        let (requests, _) = &self.thread.sender;
         // An error means that the thread has ended after a failed write, which the next write will meet too.
         let _ = requests.send(request);
     }
@@ -149,7 +162,9 @@ pub(super) struct TrimWorker {
     pub(super) closing: Receiver<()>,
     pub(super) obsolete: Arc<Obsolete>,
     /// Present if writes are not synced one by one.
-    pub(super) presync: Option<Presync>,
+    pub(super) syncer: Option<Arc<JournalSyncer>>,
+    /// See [`crate::engine::Engine::postpone_flushes`].
+    pub(super) postpones: Arc<AtomicBool>,
     pub(super) space: DiskSpace,
     pub(super) keeper: Arc<FileKeeper>,
     pub(super) before_rest: fn(),
@@ -202,11 +217,14 @@ impl TrimWorker {
             return Ok(false);
         }
         release_old_states(&self.database, &self.keyspace, &self.opening);
-        if let Some(presync) = &self.presync
-            && let Err(error) = presync.run()
-        {
-            // The flush syncs the journal too, and gets the same error: the system reports it to each open descriptor.
-            tracing::error!("sync of the log failed: {error}");
+        if let Some(syncer) = &self.syncer {
+            for _ in 0..EARLY_SYNCS {
+                syncer.sync(&self.failure)?;
+                // The sync may just have shown that the disk is slow. The next range brings the next attempt.
+                if self.postpones_flush() {
+                    return Ok(false);
+                }
+            }
         }
         if self.space.for_flush(self.active().size().1).is_err() {
             // The next range brings the next attempt.
@@ -218,6 +236,12 @@ impl TrimWorker {
             has_request = may_wait && self.wait_until_dead(sealed, requests);
         })?;
         Ok(has_request)
+    }
+
+    fn postpones_flush(&self) -> bool {
+        self.postpones.load(Ordering::Relaxed)
+            && !self.appender.is_too_long()
+            && !is_nearly_full(&self.keyspace)
     }
 
     /// Waits until little of a sealed memtable is alive, but for no more than two checkpoints of a log. Returns whether it took a request.
@@ -252,7 +276,11 @@ impl TrimWorker {
         if bytes > all_bytes - all_bytes / DEAD_PARTS {
             return Trimmed::LittleDead;
         }
-        if pairs > MOST_COPIED_PAIRS {
+        let most_pairs = match self.postpones_flush() {
+            true => MOST_COPIED_PAIRS_INSTEAD_OF_FLUSH,
+            false => MOST_COPIED_PAIRS,
+        };
+        if pairs > most_pairs {
             return Trimmed::TooManyToCopy;
         }
         // The ranges are read again, because one may have been cancelled and written since. `live` frees the memtable, after the lock.
