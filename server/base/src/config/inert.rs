@@ -91,9 +91,7 @@ const fn at_start(name: &'static str, default: &'static str) -> Directive {
 /// The rows, with Redis's defaults. Only `search-on-*` differ: `fail` is what happens here.
 #[rustfmt::skip]
 pub static ROWS: &[Directive] = &[
-    row("active-defrag-cycle-min", "1", Int(1, 99)),
     row("active-defrag-max-scan-fields", "1000", Int(1, LONG)),
-    row("active-defrag-threshold-upper", "100", Int(0, 1000)),
     row("active-expire-effort", "1", Int(1, 10)),
     row("activerehashing", "yes", Bool),
     at_start("always-show-logo", "no"),

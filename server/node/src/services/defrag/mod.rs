@@ -6,7 +6,8 @@
 //! 1. A census counts the live bytes of each page. The run ends if too little is to be gained.
 //! 2. The second pass copies the values out of the sparsest pages. The allocator fills other pages with them.
 //!
-//! A pass holds a Region's lock for a fraction of a millisecond at a time, and sleeps so that it keeps to `active-defrag-cycle-max`.
+//! A pass holds a Region's lock for a fraction of a millisecond at a time, and sleeps in between. The more memory is wasted, the less it
+//! sleeps, so that it keeps up with clients that make holes quickly.
 
 mod trigger;
 
@@ -76,6 +77,10 @@ pub async fn run(shared: Arc<Shared>) {
                 threshold_bytes / 2
             },
             is_requested,
+            waste_bytes: threshold_bytes,
+            overhead_bytes,
+            cpu_percent: settings.cpu_percent(threshold_bytes, data_bytes),
+            paced: Instant::now(),
             busy: Duration::ZERO,
             unpaid: Duration::ZERO,
         };
@@ -128,6 +133,12 @@ struct Run {
     least_gain_bytes: u64,
     /// MEMORY PURGE has asked for it, so it moves values even with `activedefrag no`.
     is_requested: bool,
+    /// The waste at the last census, and the overhead then.
+    waste_bytes: u64,
+    overhead_bytes: u64,
+    /// Its present speed, and when that was chosen.
+    cpu_percent: u32,
+    paced: Instant,
     /// The time in which it has held locks.
     busy: Duration,
     /// The part of that time for which it has not slept yet.
@@ -143,6 +154,9 @@ impl Run {
         while let Some(census) = self.take_census() {
             let found = census.fragmentation();
             stats.note_fragmentation(found);
+            self.waste_bytes = found.reclaimable_bytes;
+            self.overhead_bytes = measure(&shared).map_or(self.overhead_bytes, |(bytes, _)| bytes);
+            self.choose_speed();
             let left_bytes =
                 Some(found.reclaimable_bytes).filter(|it| *it >= self.least_gain_bytes);
             let position = log_position(&shared);
@@ -162,7 +176,7 @@ impl Run {
                 expected_bytes: found.reclaimable_bytes - pages.reclaimable_bytes / 2,
                 position,
             });
-            (stats.running_percent).store(settings.cpu_percent, Ordering::Relaxed);
+            (stats.running_percent).store(self.cpu_percent, Ordering::Relaxed);
             self.pass(
                 &mut |block| pages.hold(block.address, block.bytes),
                 |step| {
@@ -220,12 +234,28 @@ impl Run {
         true
     }
 
+    /// What the overhead has grown by since the last census is taken for waste.
+    fn choose_speed(&mut self) {
+        if let Some((overhead_bytes, data_bytes)) = measure(&self.shared) {
+            let waste_bytes =
+                (self.waste_bytes + overhead_bytes).saturating_sub(self.overhead_bytes);
+            let settings = self.shared.store.config.load().defrag;
+            (self.cpu_percent, self.paced) = (
+                settings.cpu_percent(waste_bytes, data_bytes),
+                Instant::now(),
+            );
+        }
+    }
+
     /// Sleeps for a step that `took` this long.
     fn pace(&mut self, took: Duration) {
         self.busy += took;
         self.unpaid += took;
         if self.unpaid >= SLICE {
-            let percent = self.shared.store.config.load().defrag.cpu_percent;
+            if self.paced.elapsed() >= INTERVAL {
+                self.choose_speed();
+            }
+            let percent = self.cpu_percent;
             // A step also seems long if its thread was descheduled.
             let unpaid = std::mem::take(&mut self.unpaid).min(4 * SLICE);
             allocator::collect_own();
