@@ -41,8 +41,8 @@ USE_EVERY_MB = 20
 
 RESYNC_VALUE_BYTES = 200
 PROBE_SECONDS = 0.005
-# Redis notices expired keys by sampling, and leaves about this share of them.
-EXPIRED_LEFT_SHARE = 0.25
+# Redis finds expired keys by sampling, and takes long for the last ones.
+EXPIRED_LEFT_SHARE = 0.025
 # Memory counts as returned when this share of it is left.
 RETURNED_SHARE = 0.15
 RETURN_SECONDS = 60
@@ -177,7 +177,7 @@ def expire_half(group: Group, keys: int) -> list[str]:
     if time.time() >= at:
         return ["too slow to set the expiries"]
     with probing(group.leader, waits):
-        left = keys / 2 * (1 + EXPIRED_LEFT_SHARE / 10)
+        left = keys / 2 * (1 + EXPIRED_LEFT_SHARE)
         until("the keys have expired", lambda: group.leader.key_count() <= left, pause_seconds=0.1, patience_seconds=600)
     return waits
 

@@ -38,7 +38,7 @@ says() {
 }
 
 start() {
-    "$TINYKV_BIN" --bind 127.0.0.1 --port "$PORT" --dir "$DISK/data" --checkpoint-interval-ms 500 >>"$WORK/full.log" 2>&1 &
+    "$TINYKV_BIN" --bind 127.0.0.1 --port "$PORT" --dir "$DISK/data" --checkpoint-interval-ms 500 "$@" >>"$WORK/full.log" 2>&1 &
     PID=$!
 }
 
@@ -125,6 +125,19 @@ fi
 
 kill -9 "$PID"
 wait "$PID" 2>/dev/null || true
+
+rm -r "$DISK/data"
+start --memory-only yes
+says "*memory_only_keys:memory*" info persistence
+leave 100
+load 0 30000
+says 30000 dbsize
+says "*no room for the keys*" save
+says OK set more value
+kill "$PID"
+wait "$PID" || fail "a node whose keys do not fit on its disk does not stop cleanly"
+grep -q "This node stops without them" "$WORK/full.log" || fail "a node that cannot save its keys does not say so"
+echo "a memory-only cache outgrows its disk, and says so when it is to save its keys"
 
 # Three nodes with a disk each.
 
