@@ -153,6 +153,24 @@ hang_alone() {
     wait "$PID" 2>/dev/null || true
 }
 
+# With memory-only, no sync of any node returns.
+hang_in_all_syncs() {
+    local id leads term
+    start_cluster --memory-only yes --checkpoint-interval-ms 200
+    leads=$(leader)
+    for id in 1 2 3; do
+        shows "$id" '^memory_only_keys:memory' || fail "memory-only does not begin"
+    done
+    # After these writes, no node is still syncing the entries that have begun the mode.
+    redis-cli -p "${PORT_OF[leads]}" -r 100 -i 0.01 incr count >/dev/null
+    term=$(redis-cli -p "${PORT_OF[leads]}" info raft | grep '^raft_term:')
+    touch "$WORK"/faults-{1,2,3}/stall
+    timeout 30 redis-cli -p "${PORT_OF[leads]}" -r 400 -i 0.01 incr count | holds '^500$' || fail "memory-only waits for a sync"
+    shows "$leads" "^$term" || fail "slow syncs cause an election with memory-only"
+    echo "a memory-only cluster goes on while no sync returns"
+    stop_nodes
+}
+
 # run APPENDFSYNC
 run() {
     local id slow failing last
@@ -210,5 +228,6 @@ run() {
 hang_in_read
 hang_with_pop
 hang_alone
+hang_in_all_syncs
 run always
 short_form "appendfsync everysec" || run everysec

@@ -1,6 +1,7 @@
 //! Giving up the log behind a checkpoint.
 
 use raft::{Error, Storage, StorageError};
+use storage::engine::{Durability, Engine};
 use storage::ids::{FIRST_REGION, LogIndex};
 use storage::peer_storage::read::is_truncated;
 
@@ -126,4 +127,32 @@ fn compaction_does_not_persist_that_the_log_is_complete_again() {
             .forgotten_term()
             .is_some()
     );
+}
+
+#[test]
+fn an_unsynced_log_drops_entries_only_after_a_sync_that_has_covered_their_compaction() {
+    let mut disk = Disk::bootstrapped(1, 1);
+    disk.durability = Durability::Buffered;
+    let mut node = Node::start(disk);
+    node.campaign();
+    node.put("key", "value");
+    node.checkpoint();
+    let (stored, syncs) = (node.disk.stored_indexes(), node.disk.raft.counts().syncs);
+    node.store_mut().compact(LogIndex(2)).unwrap();
+    // This sync begins too early.
+    node.store_mut().sync_begins();
+    node.flush().unwrap();
+    node.store_mut().sync_ended();
+    node.store_mut().spill();
+    node.flush().unwrap();
+    assert_eq!(
+        (node.disk.stored_indexes(), node.disk.raft.counts().syncs),
+        (stored, syncs)
+    );
+    assert!(node.store().needs_sync());
+    node.store_mut().sync_begins();
+    node.disk.raft.sync().unwrap();
+    node.store_mut().sync_ended();
+    node.flush().unwrap();
+    assert!(node.disk.stored_indexes().is_empty() && !node.store().needs_sync());
 }
