@@ -150,6 +150,9 @@ pub struct Excess {
     pub is_full: bool,
     #[prost(uint64, tag = "5")]
     pub index_bytes: u64,
+    /// if not 0: the sender waits for a snapshot from memory, and has no room for a larger one
+    #[prost(uint64, tag = "6")]
+    pub most_data_bytes: u64,
 }
 /// Asks for the outcome of a request that was sent after the entry `since` was executed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -13,7 +13,7 @@ pub struct DefragStats {
     /// The CPU percentage that the present run may use. 0 while no values are moved.
     pub running_percent: AtomicU32,
     /// The time in which it has held a Region's lock.
-    pub busy_us: AtomicU64,
+    pub busy_ns: AtomicU64,
     /// Allocations that were moved.
     pub hits: AtomicU64,
     /// Allocations that a run has left in place.
@@ -42,7 +42,7 @@ impl DefragStats {
     }
 
     pub(super) fn reset(&self) {
-        for count in self.counts().into_iter().chain([&self.busy_us]) {
+        for count in self.counts().into_iter().chain([&self.busy_ns]) {
             count.store(0, Ordering::Relaxed);
         }
     }

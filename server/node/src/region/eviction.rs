@@ -8,13 +8,14 @@
 //!
 //! In a placed Region, a follower's node may have more data than the leader's. Any follower may have a lower limit, if its process is about to
 //! run out of memory. It then reports its excess to the leader. The leader evicts for it, or refuses writes for as long as the follower keeps
-//! reporting that nothing may be evicted.
+//! reporting that nothing may be evicted. A follower that has no room for a snapshot from memory reports the size that would fit.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use keyspace::dataset::{CacheStatus, Dataset, NodeLimits, Resource};
+use os::logging::Recurring;
 use state_machine::{Eviction, Evictor};
 use storage::ids::LogIndex;
 use storage::level::SETTINGS;
@@ -85,6 +86,13 @@ impl Region {
 
     /// What the leader should do for this follower: evict some bytes, or refuse writes.
     pub fn excess(&self) -> Option<Excess> {
+        let most_data_bytes = (self.store.counters.snapshot_room_bytes).load(Ordering::Relaxed);
+        if most_data_bytes > 0 {
+            return Some(Excess {
+                most_data_bytes,
+                ..Excess::default()
+            });
+        }
         let pressure = self.machine.pressure();
         let is_reduced = pressure.is_over_reduced_limit();
         if !self.is_placed() && !is_reduced {
@@ -110,6 +118,7 @@ impl Region {
             is_on_disk: maxdisk > 0,
             is_full,
             index_bytes,
+            most_data_bytes,
         })
     }
 
@@ -124,7 +133,20 @@ impl Region {
     }
 
     /// Handles the [`Self::excess`] that a follower has reported.
-    pub fn on_excess(&self, excess: Excess) {
+    pub fn on_excess(&self, mut excess: Excess) {
+        static FOLLOWER_LACKS_MEMORY: Recurring = Recurring::new();
+        if !self.is_placed() {
+            FOLLOWER_LACKS_MEMORY.warn(
+                "a follower is about to run out of memory, so the cache must hold less than maxmemory",
+                "MEMORY DOCTOR on that node shows it",
+            );
+        }
+        if excess.most_data_bytes > 0
+            && let Some(dataset) = self.try_memory(LOCK_TIMEOUT)
+        {
+            excess.bytes = dataset.data_bytes().saturating_sub(excess.most_data_bytes);
+            excess.executed = dataset.apply_state().applied_index;
+        }
         let mut asked = self.machine.pressure().asked();
         if excess.is_full {
             asked.full_at = Some(Instant::now());

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once};
 
 use keyspace::dataset::ReceivedValues;
-use node::services::{Shared, pubsub};
+use node::services::{Shared, cache, pubsub};
 use ops::cluster::identity::Identity;
 use ops::cluster::{bootstrap_guard, next_start, rivals};
 use raftstore::{fatal, refuse_to_serve};
@@ -147,7 +147,10 @@ impl transport::Handler for LinkHandler {
     }
 
     fn value_sink(&self) -> Box<dyn ValueSink> {
-        Box::<ReceivedValues>::default()
+        let shared = Arc::clone(&self.shared);
+        Box::new(ReceivedValues::new(move |bytes| {
+            cache::has_room_for_snapshot(&shared, bytes)
+        }))
     }
 
     fn writing_ns(&self) -> u64 {

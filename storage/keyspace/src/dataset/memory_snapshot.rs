@@ -135,19 +135,26 @@ pub struct ReceivedValues {
     recent: Option<RecentChanges>,
     /// The work of the largest collection of each slot that has one.
     most_work: BTreeMap<u16, u64>,
+    has_room: Box<dyn Fn(u64) -> bool + Send>,
 }
 
 impl Default for ReceivedValues {
     fn default() -> Self {
-        Self {
-            databases: (0..ALL_DB_COUNT).map(|_| Database::default()).collect(),
-            recent: None,
-            most_work: BTreeMap::new(),
-        }
+        Self::new(|_| true)
     }
 }
 
 impl ReceivedValues {
+    /// After each batch, `has_room` gets the memory of the values so far. If it returns false, the snapshot fails.
+    pub fn new(has_room: impl Fn(u64) -> bool + Send + 'static) -> Self {
+        Self {
+            databases: (0..ALL_DB_COUNT).map(|_| Database::default()).collect(),
+            recent: None,
+            most_work: BTreeMap::new(),
+            has_room: Box::new(has_room),
+        }
+    }
+
     /// The values that a snapshot's receiver has collected in `sink`.
     pub(super) fn of(sink: Box<dyn ValueSink>) -> Result<Self> {
         let values = (sink as Box<dyn Any>).downcast();
@@ -182,6 +189,12 @@ impl ValueSink for ReceivedValues {
             let added = value_stream::take_item(&mut batch).and_then(|item| self.add(item));
             added.ok_or_else(|| Error::corrupt("snapshot from memory", "a malformed value"))?;
         }
-        Ok(())
+        let bytes: usize = self.databases.iter().map(Database::data_bytes).sum();
+        match (self.has_room)(bytes as u64) {
+            true => Ok(()),
+            false => Err(Error::Abandoned(
+                "the keys do not fit into the receiver's memory",
+            )),
+        }
     }
 }

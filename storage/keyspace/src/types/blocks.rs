@@ -1,5 +1,7 @@
 //! The allocations behind values, and how they are moved for [defragmentation](crate::dataset::defrag).
 
+use std::collections::BTreeMap;
+
 /// Larger allocations have pages of their own, which are not rounded up to a size class.
 const LARGEST_CLASS_BYTES: usize = 512 << 10;
 /// Each doubling of the size has two to the power of this many size classes.
@@ -19,6 +21,19 @@ pub(crate) fn size_class(bytes: usize) -> usize {
         }
         _ => bytes,
     }
+}
+
+/// The memory of a leaf of the standard library's B-tree. It has room for 11 pairs, and a small header.
+pub(crate) fn btree_leaf_bytes<K, V>() -> usize {
+    size_class(11 * (size_of::<K>() + size_of::<V>()) + 16)
+}
+
+/// The first leaf of a tree, which is all of a small one.
+pub(crate) fn btree_leaf<K, V>(tree: &BTreeMap<K, V>) -> Option<Block> {
+    tree.keys().next().map(|first| Block {
+        bytes: btree_leaf_bytes::<K, V>(),
+        ..Block::of(first)
+    })
 }
 
 /// One allocation.

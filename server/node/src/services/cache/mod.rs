@@ -17,8 +17,9 @@ use base::config::Settings;
 use base::config::kind::{Choice, format_memory};
 use futures_util::future::join_all;
 use keyspace::dataset::{CACHE_SETTING, CacheStatus};
-use os::beat;
+use os::allocator::resident;
 use os::logging::Recurring;
+use os::{beat, system};
 use storage::ids::FIRST_REGION;
 use storage::proto::command::SettingChange;
 
@@ -56,6 +57,9 @@ async fn keep_room_in(shared: &Shared, region: &Arc<Region>) -> Infallible {
         if region.is_over_reduced_limit() {
             note_lack_of_memory(shared);
         }
+        if !region.is_witness() {
+            (shared.store.counters.snapshot_room_bytes).store(0, Ordering::Relaxed);
+        }
         if !leads {
             evictor.give_up(region);
             send_excess(shared, region).await;
@@ -65,7 +69,7 @@ async fn keep_room_in(shared: &Shared, region: &Arc<Region>) -> Infallible {
         if !leads || !is_known || !evictor.make_room(region).await {
             let asks_to_evict = region
                 .excess()
-                .is_some_and(|it| it.bytes > 0 || it.index_bytes > 0);
+                .is_some_and(|it| it.bytes > 0 || it.index_bytes > 0 || it.most_data_bytes > 0);
             let has_maxdisk = shared.store.config.load().maxdisk_bytes > 0;
             let interval = match state.is_settled && !evictor.is_over() && !asks_to_evict {
                 true if state.is_plain_store && !has_maxdisk => beat::SLOW,
@@ -80,6 +84,22 @@ async fn keep_room_in(shared: &Shared, region: &Arc<Region>) -> Infallible {
     }
 }
 
+/// Whether the process can hold the `bytes` that a snapshot from memory has brought so far. If not, it asks its leader for a smaller one.
+pub fn has_room_for_snapshot(shared: &Shared, bytes: u64) -> bool {
+    /// The next snapshot must be smaller by this part, because the leader's data grows between two reports.
+    const SPARE_PARTS: u64 = 8;
+    let machine_bytes = shared.store.config.load().node_limits().machine_bytes;
+    let budget =
+        system::resident_bytes().and_then(|it| resident::cache_budget_bytes(machine_bytes, it));
+    if budget.is_none_or(|budget_bytes| bytes <= budget_bytes) {
+        return true;
+    }
+    let room_bytes = &shared.store.counters.snapshot_room_bytes;
+    room_bytes.store(bytes - bytes / SPARE_PARTS, Ordering::Relaxed);
+    note_lack_of_memory(shared);
+    false
+}
+
 /// Records that the data is cut below `maxmemory`, for the log and for MEMORY DOCTOR.
 fn note_lack_of_memory(shared: &Shared) {
     static LACKS_MEMORY: Recurring = Recurring::new();
@@ -89,7 +109,7 @@ fn note_lack_of_memory(shared: &Shared) {
     );
     (store.counters.lacked_memory_ms).store(store.time.now_ms(), Ordering::Relaxed);
     LACKS_MEMORY.warn(
-        "the process is about to run out of memory, so the cache holds less than maxmemory. Give the machine or container more memory, or \
+        "the process is about to run out of memory, so it holds less data than maxmemory allows. Give the machine or container more memory, or \
          lower maxmemory: see docs/sizing.md",
         format!("its limit is {machine_mb} MB"),
     );

@@ -60,13 +60,16 @@ pub async fn run(shared: Arc<Shared>) {
         let settings = shared.store.config.load().defrag;
         let threshold_bytes = settings.threshold_bytes(data_bytes);
         let is_requested = stats.is_requested.swap(false, Ordering::Relaxed);
-        if !trigger.is_due(
+        let is_due = trigger.is_due(
             overhead_bytes,
             threshold_bytes,
             settings.is_on,
             Instant::now(),
-        ) && !is_requested
-        {
+        );
+        // After a flush, INFO and MEMORY DOCTOR would otherwise keep reporting the waste of keys that are gone.
+        let is_outdated =
+            stats.fragmentation().reclaimable_bytes > overhead_bytes + threshold_bytes;
+        if !(is_due || is_requested || is_outdated) {
             continue;
         }
         let run = Run {
@@ -85,9 +88,10 @@ pub async fn run(shared: Arc<Shared>) {
             unpaid: Duration::ZERO,
         };
         // It fails when the process ends.
-        if let Ok(outcome) = tokio::task::spawn_blocking(|| run.finish()).await {
-            let overhead_bytes = measure(&shared).map_or(overhead_bytes, |(bytes, _)| bytes);
-            trigger.note_run(outcome, overhead_bytes, Instant::now());
+        if let Ok((outcome, counted_bytes)) = tokio::task::spawn_blocking(|| run.finish()).await {
+            // What has been added since the last census began is not accounted for.
+            let left_bytes = measure(&shared).map_or(u64::MAX, |(bytes, _)| bytes);
+            trigger.note_run(outcome, left_bytes.min(counted_bytes), Instant::now());
         }
     }
 }
@@ -115,14 +119,16 @@ struct LastPass {
 }
 
 impl LastPass {
-    /// False if values have only moved from one sparse page to another. Writes may have made new holes meanwhile, by replacing values with
-    /// others of another size. Those fill as much memory in other pages.
+    /// False if values have only moved from one sparse page to another. Writes may have made new holes meanwhile: by deleting values, or by
+    /// replacing them with others of another size, which fill as much memory in other pages.
     fn has_gained(&self, census: &PageCensus, position: u64) -> bool {
-        let replaced_bytes = match position == self.position {
+        let (before, found) = (self.census.fragmentation(), census.fragmentation());
+        let deleted_bytes = before.allocated_bytes.saturating_sub(found.allocated_bytes);
+        let new_hole_bytes = match position == self.position {
             true => 0,
-            false => census.filled_since(&self.census),
+            false => deleted_bytes + census.filled_since(&self.census),
         };
-        census.fragmentation().reclaimable_bytes <= self.expected_bytes + replaced_bytes
+        found.reclaimable_bytes <= self.expected_bytes + new_hole_bytes
     }
 }
 
@@ -133,7 +139,7 @@ struct Run {
     least_gain_bytes: u64,
     /// MEMORY PURGE has asked for it, so it moves values even with `activedefrag no`.
     is_requested: bool,
-    /// The waste at the last census, and the overhead then.
+    /// The waste at the last census, and the overhead when that began.
     waste_bytes: u64,
     overhead_bytes: u64,
     /// Its present speed, and when that was chosen.
@@ -146,16 +152,18 @@ struct Run {
 }
 
 impl Run {
-    fn finish(mut self) -> Outcome {
+    /// Also returns the overhead at the start of its last census.
+    fn finish(mut self) -> (Outcome, u64) {
         let shared = Arc::clone(&self.shared);
         let stats = &shared.store.stats.defrag;
         let mut outcome = Outcome::default();
         let mut last: Option<LastPass> = None;
+        let mut counted_bytes = self.overhead_bytes;
         while let Some(census) = self.take_census() {
             let found = census.fragmentation();
             stats.note_fragmentation(found);
             self.waste_bytes = found.reclaimable_bytes;
-            self.overhead_bytes = measure(&shared).map_or(self.overhead_bytes, |(bytes, _)| bytes);
+            self.overhead_bytes = counted_bytes;
             self.choose_speed();
             let left_bytes =
                 Some(found.reclaimable_bytes).filter(|it| *it >= self.least_gain_bytes);
@@ -188,14 +196,12 @@ impl Run {
                 },
             );
             allocator::release();
+            counted_bytes = measure(&shared).map_or(counted_bytes, |(bytes, _)| bytes);
         }
         stats.running_percent.store(0, Ordering::Relaxed);
-        (stats.busy_us).fetch_add(self.busy.as_micros() as u64, Ordering::Relaxed);
         allocator::release();
-        Outcome {
-            busy: self.busy,
-            ..outcome
-        }
+        outcome.busy = self.busy;
+        (outcome, counted_bytes)
     }
 
     /// `None` if the node stops.
@@ -249,6 +255,8 @@ impl Run {
 
     /// Sleeps for a step that `took` this long.
     fn pace(&mut self, took: Duration) {
+        let busy_ns = &self.shared.store.stats.defrag.busy_ns;
+        busy_ns.fetch_add(took.as_nanos() as u64, Ordering::Relaxed);
         self.busy += took;
         self.unpaid += took;
         if self.unpaid >= SLICE {

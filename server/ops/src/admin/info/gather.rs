@@ -269,7 +269,7 @@ fn defrag(stats: &DefragStats) -> DefragFacts {
     DefragFacts {
         pages: stats.fragmentation(),
         running_percent: stats.running_percent.load(Ordering::Relaxed),
-        busy_ms: stats.busy_us.load(Ordering::Relaxed) / 1000,
+        busy_ms: stats.busy_ns.load(Ordering::Relaxed) / 1_000_000,
         counts: stats.counts().map(|count| count.load(Ordering::Relaxed)),
     }
 }

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use storage::{Error, Result};
 
-use super::group::{Consumer, Group};
-use super::group_records::{ConsumerRecord, GroupRecord, PendingRecord};
+use super::group::{Consumer, Group, Pending};
+use super::group_records::{ConsumerRecord, GroupRecord, PendingRecord, Seniority};
 use super::id::StreamId;
 use super::idmp::{self, IdmpHead};
 use super::node::Node;
 use super::{DELETED_MAX, NAMED_BYTES, PENDING_BYTES, StreamLog};
+use crate::types::blocks::{btree_leaf, btree_leaf_bytes};
 use crate::types::edit::Edit;
 use crate::types::kind::Encoding;
 use crate::types::{Block, Elements, Large, Missing, Size, digest, split_key};
@@ -290,8 +292,15 @@ impl Large for StreamLog {
     }
 
     fn memory_bytes(&self) -> usize {
-        // Nodes of the tree are two thirds full or better.
+        // Nodes of the tree are two thirds full or better. The first leaf of each tree is most of a small stream, whatever it holds.
+        let used_group_bytes = btree_leaf_bytes::<StreamId, Pending>()
+            + btree_leaf_bytes::<Arc<[u8]>, Consumer>()
+            + btree_leaf_bytes::<Seniority, ()>()
+            + btree_leaf_bytes::<StreamId, ()>();
         size_of::<Self>()
+            + self.nodes.len().min(1) * btree_leaf_bytes::<StreamId, Node>()
+            + self.groups.len().min(1) * btree_leaf_bytes::<Arc<[u8]>, Group>()
+            + self.groups.len().min(self.pending) * used_group_bytes
             + self.bytes
             + self.pending * PENDING_BYTES
             + self.idmp.bytes
@@ -398,6 +407,8 @@ impl Large for StreamLog {
 
     fn visit_blocks(&self, visit: &mut dyn FnMut(Block)) {
         self.nodes.values().for_each(|node| visit(node.block()));
+        let leaves = [btree_leaf(&self.nodes), btree_leaf(&self.groups)];
+        leaves.into_iter().flatten().for_each(visit);
     }
 
     fn digest(&self) -> u64 {

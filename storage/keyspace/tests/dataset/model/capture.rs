@@ -162,3 +162,22 @@ fn a_truncated_batch_is_an_error() {
         );
     }
 }
+
+#[test]
+fn a_receiver_without_room_abandons_the_snapshot() {
+    let mut world = World::memory_only();
+    (0..10u8).for_each(|key| world.bench.set(&[key], &[b'v'; 500_000]));
+    let capture = world.begin_transfer().capture;
+    let mut received = ReceivedValues::new(|bytes| bytes < 4_000_000);
+    let mut results =
+        std::iter::repeat_with(
+            || match world.bench.dataset.read_capture(&capture).unwrap() {
+                ValueStep::Batch(batch) => received.accept(&batch),
+                _ => panic!("all values are accepted"),
+            },
+        );
+    assert!(matches!(
+        results.find_map(Result::err),
+        Some(Error::Abandoned(_))
+    ));
+}
