@@ -9,6 +9,7 @@ use std::process::Command;
 use rand::SeedableRng;
 use rand::distr::{Alphanumeric, SampleString};
 use rand_chacha::ChaCha8Rng;
+use rustix::fs::{Mode, OFlags};
 use rustix::process::Signal;
 use tempfile::TempDir;
 use tests::process::{Server, free_port, until};
@@ -57,7 +58,7 @@ impl Site {
 
     /// Restores into `new` until the restore wants `object` and its progress has `words`. Then kills the process.
     fn restore_until(&self, object: &Path, words: &str) {
-        // Reading a pipe without a writer never ends.
+        // Reading a pipe that nobody writes to never ends.
         let content = fs::read(object).expect("an object");
         fs::remove_file(object).expect("removed");
         let made = Command::new("mkfifo").arg(object).status();
@@ -70,6 +71,15 @@ impl Site {
         ];
         let mut server =
             Server::start_under(free_port(), &self.data("new"), &options.concat(), &[]);
+        // The progress shows the words a little earlier, before the work so far is saved.
+        let _writer = until("the restore opens the object", || {
+            rustix::fs::open(
+                object,
+                OFlags::WRONLY | OFlags::NONBLOCK | OFlags::CLOEXEC,
+                Mode::empty(),
+            )
+            .ok()
+        });
         let response = until(words, || {
             get(http, "/readyz").filter(|text| text.contains(words))
         });

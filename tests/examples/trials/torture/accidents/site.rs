@@ -62,6 +62,13 @@ impl Site {
                 .push(site.launch_elsewhere(place, site.ports[place], &data));
         }
         site.wait_until_whole();
+        // A node that is damaged before it has recorded the cluster's identity cannot repair itself.
+        for node in &site.nodes {
+            until("the node has recorded the identity", || {
+                let members = std::fs::read_to_string(node.dir().join("members")).ok()?;
+                (!members.contains("identity none")).then_some(())
+            });
+        }
         site
     }
 
