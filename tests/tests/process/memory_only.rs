@@ -165,6 +165,15 @@ fn a_crashed_node_gets_all_types_and_its_indexes_back_without_any_disk() {
     let mut cluster = cluster();
     let leader = cluster.leader(None);
     let (mut client, crashed) = (cluster.nodes[leader].client(), (leader + 1) % 3);
+    // Each log begins to store stubs at its node's next tick.
+    let mut probes = (0..).map(|number| format!("the-probe-{number}-is-here"));
+    until("no log stores commands", || {
+        let probe = probes.next()?;
+        client.text(&["SET", "probe", &probe]);
+        cluster.wait_until_all_have_everything();
+        let is_stored = |node: &Server| is_on_disk(node.dir(), &probe);
+        (!cluster.nodes.iter().any(is_stored)).then_some(())
+    });
     assert_eq!(ask(&mut client, "FT.CREATE index SCHEMA name TEXT"), "OK");
     for number in 0..200 {
         for command in [
