@@ -72,21 +72,19 @@ fn with_lfu_a_new_leader_knows_the_keys_that_were_read_at_the_old_one() {
     let mut leader = cluster.nodes[at].client();
     leader.text(&["MSET", "hot", "v", "cold", "v"]);
     cluster.wait_until_all_have_everything();
-    (0..30).for_each(|_| say(&mut leader, "GET hot"));
-    let expected = ["hot", "cold"].map(|key| frequency(&mut leader, key));
     for follower in [at + 1, at + 2] {
         let mut local = cluster.nodes[follower % 3].client();
         say(&mut local, "READONLY");
+        // A new leader begins to share its counters a moment after its election, so the reads go on.
         until("the follower knows", || {
-            (frequency(&mut local, "hot") == expected[0]).then_some(())
+            say(&mut leader, "GET hot");
+            (frequency(&mut local, "hot") >= 30).then_some(())
         });
     }
     cluster.nodes[at].kill();
     let mut successor = cluster.nodes[cluster.leader(Some(at))].client();
-    assert_eq!(
-        ["hot", "cold"].map(|key| frequency(&mut successor, key)),
-        expected
-    );
+    let [hot, cold] = ["hot", "cold"].map(|key| frequency(&mut successor, key));
+    assert!(hot >= 30 && cold < 10, "{hot} and {cold}");
 }
 
 /// Programs delete keys that seem idle, and `redis-cli --hotkeys` goes by the frequency.
