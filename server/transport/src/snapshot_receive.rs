@@ -389,7 +389,8 @@ fn chunk(mut payload: Bytes) -> Result<SnapshotChunk, FrameError> {
     })
 }
 
-/// The thread that writes the file, and builds the values of a snapshot from memory. When this is dropped early, it ends and removes what it wrote.
+/// The thread that writes the file, and builds the values of a snapshot from memory. When this is dropped early, it ends and removes what it
+/// wrote.
 struct FileWorker {
     chunks: mpsc::Sender<SnapshotChunk>,
     /// A chunk for which there was no room.

@@ -7,8 +7,10 @@
 //! | has not finished it for [`STALLED_TIMEOUTS`] election timeouts, or has no room for the log | is *stalled* |
 //!
 //! The first two rules compare disks, so equally slow disks cause no elections. The first does not apply with `memory-only`, where no write
-//! waits for a sync, but an election does. A stalled Peer sends nothing, and accepts only heartbeats,
-//! from which it learns who leads. To the others it looks like a node that is down. Its own clients' requests go to the leader.
+//! waits for a sync, but an election does.
+//!
+//! A stalled Peer sends nothing, and accepts only heartbeats, from which it learns who leads. To the others it looks like a node that is down.
+//! Its own clients' requests go to the leader.
 //!
 //! Space runs out in two steps. From [`DiskRoom::Low`] on, the leader refuses writes that need more space. It proposes only deletions, so
 //! that users can make room. It does the same when a majority of the voters is that low, because a commit needs them. Space for deletions
