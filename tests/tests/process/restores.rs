@@ -1,5 +1,6 @@
 //! Restores that meet damage, several series, or an end of their process.
 
+use std::cmp::Reverse;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -54,6 +55,17 @@ impl Site {
         let series = files(Path::new(&self.url));
         let series = series.iter().find(|path| path.join("backups").exists());
         files(&series.expect("a series").join(folder))
+    }
+
+    /// The object from which a restore reads the last log entry. Objects can overlap, and a restore takes the first one that has it.
+    fn end_of_log(&self) -> PathBuf {
+        let last_index = |path: &Path| {
+            let (_, last) = path.file_name()?.to_str()?.split_once('-')?;
+            last.parse::<u64>().ok()
+        };
+        let objects = self.objects("log").into_iter();
+        let end = objects.min_by_key(|path| Reverse(last_index(path)));
+        end.expect("an object")
     }
 
     /// Restores into `new` until the restore wants `object` and its progress has `words`. Then kills the process.
@@ -181,8 +193,7 @@ fn a_killed_restore_resumes_and_answers_probes() {
     let refusal = Server::refused(&site.data("new"), &[]);
     assert!(refusal.contains("is not finished"), "{refusal}");
     fs::remove_file(first).expect("removed");
-    let log = site.objects("log");
-    site.restore_until(log.last().expect("an object"), "replaying the log");
+    site.restore_until(&site.end_of_log(), "replaying the log");
     fs::remove_file(fourth).expect("removed");
     fs::remove_file(&site.objects("backups")[0]).expect("removed");
 
