@@ -316,6 +316,17 @@ fn nothing_in_the_raft_core_imports_the_store_that_drives_it() {
 }
 
 #[test]
+fn only_one_file_can_change_the_state_of_the_raft_crate() {
+    let naming = all()
+        .into_iter()
+        .filter(|(name, text)| name.starts_with("server/") && text.contains("RawNode<"));
+    assert_eq!(
+        Vec::from_iter(naming.map(|(name, _)| name)),
+        ["server/raftstore/src/peer/raft_node.rs"]
+    );
+}
+
+#[test]
 fn the_lower_crates_do_not_know_the_rest() {
     let root = root();
     for (member, strangers) in [

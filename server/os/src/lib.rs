@@ -8,6 +8,7 @@
 //! | [`allocator`] | The memory allocator, and returning free memory to the operating system |
 //! | [`beat`] | Periodic timers that wake up together |
 //! | [`cpu`] | The CPU time of threads and of the process |
+//! | [`link_health`] | The state of the network between two nodes |
 //! | [`logging`] | The log, and rate limits for recurring warnings |
 //! | [`mailbox`], [`notifier`] | Delivering results to another thread, and waking it up |
 //! | [`outbound`] | A client for other Redis servers |
@@ -17,6 +18,7 @@
 pub mod allocator;
 pub mod beat;
 pub mod cpu;
+pub mod link_health;
 pub mod logging;
 pub mod mailbox;
 pub mod notifier;

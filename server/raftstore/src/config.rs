@@ -13,26 +13,12 @@ use storage::proto::command as pb;
 
 use crate::election::MAX_GROWTH;
 use crate::election::priority::SharedPriority;
+use crate::flow_control::{MAX_APPEND_BYTES, MAX_COMMITTED_BYTES, MAX_UNCOMMITTED_BYTES};
 use crate::membership::identity::SharedIdentity;
 use crate::peer::compact::LogPin;
 use crate::peer::lease::{LEASE_MARGIN_PERCENT, ReadLeases};
 use crate::peer::levels::UpgradeHold;
 use crate::peer::mix;
-
-/// The size limit of a coalesced entry. Further requests go into the next entry. This keeps the exclusive lock short during apply.
-pub(crate) const MAX_ENTRY_BYTES: usize = 256 << 10;
-
-/// Bytes of entries in one append message.
-const MAX_APPEND_BYTES: u64 = 1 << 20;
-
-/// The most unanswered append messages to one follower.
-pub(crate) const MAX_INFLIGHT_APPENDS: usize = 256;
-
-/// The most bytes of uncommitted entries on a leader. Beyond it, Raft drops proposals.
-const MAX_UNCOMMITTED_BYTES: u64 = 256 << 20;
-
-/// Bytes of committed entries that one Ready hands to the apply worker.
-const MAX_COMMITTED_BYTES: u64 = 4 << 20;
 
 /// An idle leader sends a heartbeat at least once in this many heartbeat intervals.
 const REST_BEATS: usize = 3;
@@ -227,7 +213,8 @@ impl PeerConfig {
             heartbeat_tick: self.rest_ticks(),
             applied: applied.get(),
             max_size_per_msg: MAX_APPEND_BYTES,
-            max_inflight_msgs: MAX_INFLIGHT_APPENDS,
+            // `flow_control::window` replaces this limit.
+            max_inflight_msgs: 1,
             check_quorum: true,
             pre_vote: true,
             read_only_option: raft::ReadOnlyOption::Safe,

@@ -8,9 +8,10 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `peer` | The Peer: proposals, reads, the leader lease, Ready handling, heartbeats and log compaction |
-//! | `election` | Leader election: timeouts, priorities, disk health, and voters that may have lost the tail of their log |
+//! | `election` | Leader election: timeouts, the policy for who should lead, and voters that may have lost the tail of their log |
 //! | `membership` | The bootstrap of a cluster, its identity, and later membership changes |
-//! | `catch_up` | Lagging members: snapshots, and backpressure on writes while a member catches up |
+//! | `flow_control` | When proposals become entries, and when entries are sent: windows, pacing and backpressure |
+//! | `catch_up` | Lagging members and their snapshots |
 //! | `memory_only` | Memory-only mode: when keys are not written to disk, and how a Peer recovers keys that it has lost |
 //! | `time` | Clocks, the Region's logical time, and the search for expired keys |
 //! | `apply` | The apply worker, which executes entries, makes checkpoints and keeps memory within its limit |
@@ -74,7 +75,7 @@
 //!    opens the Region's memory again.
 //!
 //! Until the follower has caught up, all nodes retain the log for it (`catch_up`), and the leader may apply backpressure to writes
-//! (`throttle`). A snapshot transfer continues across an election (`transfer`).
+//! (`flow_control`). A snapshot transfer continues across an election (`transfer`).
 
 mod apply;
 mod catch_up;
@@ -82,6 +83,7 @@ mod config;
 mod election;
 mod error;
 mod fatal;
+mod flow_control;
 mod log_writer;
 mod logger;
 mod membership;
@@ -107,6 +109,7 @@ pub use logger::region_span;
 pub use membership::bootstrap::first_descriptor;
 pub use membership::identity::SharedIdentity;
 pub use membership::{Configuration, Member, Members};
+pub use peer::Peer;
 pub use peer::compact::LogPin;
 pub use peer::cut;
 pub use peer::lease::{Lease, ReadLeases};
@@ -114,7 +117,7 @@ pub use peer::levels::UpgradeHold;
 pub use peer::parked::{HELD_TOO_LONG, LONGEST_WAIT_FOR_HOLD};
 pub use peer::propose::{Proposal, Upkeep};
 pub use peer::ready::Outbox;
-pub use peer::{Peer, StepResult};
+pub use peer::step::StepResult;
 pub use status::{Leadership, PeerProgress, Role, Status};
 pub use store::driver::{DriverOptions, RegionLinks};
 pub use store::event_loop::EventLoop;

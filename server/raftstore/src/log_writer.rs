@@ -10,8 +10,8 @@ use storage::engine::Engine;
 use storage::ids::RegionId;
 use storage::peer_storage::{LARGE_ENTRY_BYTES, LogWrite};
 
+use crate::flow_control::large::BYTES_PER_MS;
 use crate::peer::Peer;
-use crate::peer::large::BYTES_PER_MS;
 
 /// A disk is *slow* if [`SLOW_COMMITS`] commits in a row take this long. Raft then goes on while the log is written. On a faster disk, the
 /// thread switches would cost more than they gain.

@@ -67,7 +67,8 @@ pub struct PeerProgress {
     pub snapshot: bool,
     /// It has lost its keys in memory-only mode, so it acknowledges no write.
     pub lacks_keys: bool,
-    /// It is an active voter that has caught up, is not of last resort, and whose disk is no worse than the leader's.
+    /// It is an active voter that has caught up, is not of last resort, has not failed lately, and whose disk and network are no worse than
+    /// the leader's.
     pub may_lead: bool,
 }
 
@@ -191,13 +192,13 @@ impl Status {
         self.last_index.get().saturating_sub(peer.matched.get())
     }
 
-    /// The best voter to take over from this leader: the active one with the longest log.
+    /// The best voter to take over from this leader: an active one, if possible a healthy one, with the longest log.
     pub fn successor(&self) -> Option<StoreId> {
         let others = self.peers.iter().filter(|peer| {
             peer.voter && peer.active && !peer.snapshot && Some(peer.store) != self.leader
         });
         others
-            .max_by_key(|peer| peer.matched)
+            .max_by_key(|peer| (peer.may_lead, peer.matched))
             .map(|peer| peer.store)
     }
 }
@@ -205,8 +206,8 @@ impl Status {
 impl Peer {
     /// A copy of this Peer's state, for operators.
     pub fn status(&self) -> Status {
-        let raft = &self.raw.raft;
-        let storage = self.raw.store();
+        let raft = &self.raft;
+        let storage = self.raft.store();
         let role = match raft.state {
             StateRole::Leader => Role::Leader,
             StateRole::Candidate | StateRole::PreCandidate => Role::Candidate,
@@ -248,7 +249,7 @@ impl Peer {
     /// Whether a Peer has responded to this leader lately. Raft's own `recent_active` is not usable: it is cleared at every quorum
     /// check, so every member would seem lost for a moment.
     pub(crate) fn answers(&self, id: u64) -> bool {
-        let heard_ns = self.echoes.newest_ns(PeerId(id)).unwrap_or(0);
+        let heard_ns = self.followers.echo_ns(id).unwrap_or(0);
         let limit_ns = LOST_AFTER_ELECTIONS * self.config.min_timeout_ns();
         id == self.config.peer.get()
             || heard_ns.max(self.unasked_until_ns(id)) + limit_ns >= self.last_tick_ns
@@ -258,7 +259,7 @@ impl Peer {
         if !self.is_leader() {
             return Vec::new();
         }
-        let tracker = self.raw.raft.prs();
+        let tracker = self.raft.prs();
         let votes = |id| self.voters().binary_search(&id).is_ok();
         let mut peers: Vec<PeerProgress> = tracker
             .iter()
@@ -266,10 +267,10 @@ impl Peer {
                 peer: PeerId(id),
                 store: store_of(id),
                 matched: LogIndex(progress.matched),
-                synced: self.synced.of(PeerId(id), LogIndex(progress.matched)),
+                synced: self.synced_by(id),
                 apply_lag_ms: match PeerId(id) == self.config.peer {
                     true => self.apply_lag.own_ms,
-                    false => self.apply_lag.of(PeerId(id)),
+                    false => self.apply_lag_ms_of(id),
                 },
                 active: self.is_active(id),
                 voter: votes(id),

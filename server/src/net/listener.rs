@@ -21,6 +21,7 @@ use node::region::gather;
 use node::services::Shared;
 use node::store::StopMode;
 use os::logging::Recurring;
+use os::tls::Tls;
 use os::{allocator, beat, tls};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::AsyncWriteExt;
@@ -74,7 +75,7 @@ pub struct Listeners {
 
 impl Listeners {
     /// Binds everything that is configured. An address with `-` before it may be missing on this machine.
-    pub fn bind(settings: &Settings) -> anyhow::Result<Self> {
+    pub fn bind(settings: &Settings, certificates: &Arc<Tls>) -> anyhow::Result<Self> {
         let tcp = bind_all(settings.port, "--port", settings)?;
         let tls = bind_all(settings.tls.port, "--tls-port", settings)?;
         let sentinel = bind_all(settings.sentinel_port, "--sentinel-port", settings)?;
@@ -83,7 +84,12 @@ impl Listeners {
             .transpose()?;
         let metrics = bind_all(settings.metrics_port, "--metrics-port", settings)?;
         let http = (!metrics.is_empty())
-            .then(|| HttpServer::new(metrics))
+            .then(|| {
+                HttpServer::new(
+                    metrics,
+                    settings.tls.metrics.then(|| Arc::clone(certificates)),
+                )
+            })
             .transpose()?;
         Ok(Self {
             tcp,

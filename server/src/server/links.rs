@@ -11,6 +11,7 @@ use base::config::peers::{self, PeerAddress};
 use node::services::Shared;
 use ops::cluster::former_addresses;
 use ops::cluster::identity::{self, Identity};
+use os::link_health::LinkHealth;
 use parking_lot::RwLock;
 use raftstore::{Member, Members, RaftRouter, StoreTransport};
 use storage::ids::{RegionId, StoreId};
@@ -262,5 +263,9 @@ impl StoreTransport for StoreLinks {
 
     fn arrival(&self, region: RegionId) -> Option<SnapshotArrival> {
         self.standing.get()?.transport.arrival(region)
+    }
+
+    fn link_health(&self, to: StoreId) -> LinkHealth {
+        (self.standing.get()).map_or(LinkHealth::Down, |links| links.transport.link_health(to))
     }
 }

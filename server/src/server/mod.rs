@@ -52,7 +52,7 @@ pub fn run(config: Config) -> anyhow::Result<ExitReason> {
     let config = Arc::new(config);
     let settings = config.snapshot();
     let tls = Arc::new(Tls::open(&settings.tls)?);
-    let listeners = Listeners::bind(&settings)?;
+    let listeners = Listeners::bind(&settings, &tls)?;
     let registry = registry(&settings)?;
     let is_cleared = next_start::clear(&settings.dir)?;
     let answer_probes = |progress| listeners.answer_probes(&progress);

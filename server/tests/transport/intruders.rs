@@ -297,11 +297,10 @@ async fn a_reflected_hello_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_of_other_protocols_get_a_line_of_text() {
     let node = lonely().await;
-    let talks: [&[u8]; 5] = [
+    let talks: [&[u8]; 4] = [
         b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n",
         b"*1\r\n$4\r\nPING\r\n",
         b"PING\r\n",
-        &[0x16, 0x03, 0x01, 0x02, 0x00, 0x01],
         &[0; 5000],
     ];
     for talk in talks {

@@ -24,6 +24,7 @@ pub(crate) const SNAPSHOT_END: u8 = 0xE3;
 pub(crate) const FOR_RAFT: u8 = 1;
 pub(crate) const FOR_FORWARDING: u8 = 2;
 pub(crate) const FOR_SNAPSHOT: u8 = 3;
+pub(crate) const FOR_CONTROL: u8 = 5;
 
 /// Bytes of a hello's frame, and where its purpose is.
 pub(crate) const HELLO_FRAME_BYTES: usize = 9 + 73;

@@ -2,10 +2,12 @@
 //!
 //! A proof is an HMAC-SHA256 keyed with the cluster secret. It covers a label for the role, the whole hello (protocol version, purpose,
 //! cluster id, both node ids, the dialer's nonce) and the acceptor's nonce. So it cannot be replayed on another connection (nonces), for
-//! another purpose or between other nodes. Nor can it be reflected to its sender (role and ids).
+//! another purpose or between other nodes. Nor can it be reflected to its sender (role and ids). On a TLS connection without certificates it
+//! also covers the channel binding, so it cannot be relayed to another TLS connection.
 
 use bytes::{Buf, BufMut};
 use hmac::{Hmac, Mac};
+use os::tls::ChannelBinding;
 use sha2::Sha256;
 use storage::ids::StoreId;
 
@@ -70,6 +72,7 @@ pub(crate) enum LinkPurpose {
     Forward = 2,
     Snapshot = 3,
     Meeting = 4,
+    Control = 5,
 }
 
 impl LinkPurpose {
@@ -79,6 +82,7 @@ impl LinkPurpose {
             2 => Some(Self::Forward),
             3 => Some(Self::Snapshot),
             4 => Some(Self::Meeting),
+            5 => Some(Self::Control),
             _ => None,
         }
     }
@@ -90,6 +94,7 @@ impl LinkPurpose {
             Self::Forward => "forward",
             Self::Snapshot => "snapshot",
             Self::Meeting => "meeting",
+            Self::Control => "control",
         }
     }
 }
@@ -172,50 +177,43 @@ pub(crate) enum AuthRole {
     Established(Rejection),
 }
 
-fn mac(
-    secret: &[u8],
-    role: AuthRole,
-    hello: &[u8; HELLO_BYTES],
-    acceptor_nonce: &Nonce,
-) -> Hmac<Sha256> {
-    let mut mac = Hmac::<Sha256>::new_from_slice(secret).expect("HMAC takes keys of any length");
-    mac.update(match role {
-        AuthRole::Dialer => DIALER_LABEL,
-        AuthRole::Acceptor => ACCEPTOR_LABEL,
-        AuthRole::Witness => WITNESS_LABEL,
-        AuthRole::Established(Rejection::Foreign) => MEMBER_LABEL,
-        AuthRole::Established(Rejection::Removed) => REMOVER_LABEL,
-        AuthRole::Established(Rejection::Recovered) => RECOVERED_LABEL,
-    });
-    mac.update(hello);
-    mac.update(acceptor_nonce);
-    mac
+/// What the proofs of one handshake cover, besides the role.
+#[derive(Clone, Copy)]
+pub(crate) struct Transcript {
+    pub(crate) hello: [u8; HELLO_BYTES],
+    pub(crate) acceptor_nonce: Nonce,
+    pub(crate) channel_binding: Option<ChannelBinding>,
 }
 
-/// Proof that `role` knows the secret.
-pub(crate) fn prove(
-    secret: &[u8],
-    role: AuthRole,
-    hello: &[u8; HELLO_BYTES],
-    acceptor_nonce: &Nonce,
-) -> AuthProof {
-    mac(secret, role, hello, acceptor_nonce)
-        .finalize()
-        .into_bytes()
-        .into()
-}
+impl Transcript {
+    fn mac(&self, secret: &[u8], role: AuthRole) -> Hmac<Sha256> {
+        let mut mac =
+            Hmac::<Sha256>::new_from_slice(secret).expect("HMAC takes keys of any length");
+        mac.update(match role {
+            AuthRole::Dialer => DIALER_LABEL,
+            AuthRole::Acceptor => ACCEPTOR_LABEL,
+            AuthRole::Witness => WITNESS_LABEL,
+            AuthRole::Established(Rejection::Foreign) => MEMBER_LABEL,
+            AuthRole::Established(Rejection::Removed) => REMOVER_LABEL,
+            AuthRole::Established(Rejection::Recovered) => RECOVERED_LABEL,
+        });
+        mac.update(&self.hello);
+        mac.update(&self.acceptor_nonce);
+        if let Some(binding) = &self.channel_binding {
+            mac.update(binding);
+        }
+        mac
+    }
 
-/// Whether `proof` is `role`'s. Compares in constant time.
-pub(crate) fn verify(
-    secret: &[u8],
-    role: AuthRole,
-    hello: &[u8; HELLO_BYTES],
-    acceptor_nonce: &Nonce,
-    proof: &AuthProof,
-) -> bool {
-    mac(secret, role, hello, acceptor_nonce)
-        .verify_slice(proof)
-        .is_ok()
+    /// Proof that `role` knows the secret.
+    pub(crate) fn prove(&self, secret: &[u8], role: AuthRole) -> AuthProof {
+        self.mac(secret, role).finalize().into_bytes().into()
+    }
+
+    /// Whether `proof` is `role`'s. Compares in constant time.
+    pub(crate) fn verify(&self, secret: &[u8], role: AuthRole, proof: &AuthProof) -> bool {
+        self.mac(secret, role).verify_slice(proof).is_ok()
+    }
 }
 
 /// Why an acceptor turns a connection away. The byte goes first in a Refused frame, the text after it.
@@ -228,7 +226,8 @@ pub(crate) enum AuthRefusal {
     OwnId = 5,
     WrongStore = 6,
     Secret = 7,
-    Plain = 8,
+    NoCertificate = 8,
+    Unencrypted = 11,
 }
 
 /// The code of the refusal that is sent to a node's second process. It is followed by a proof of [`AuthRole::Witness`] and the address of the
@@ -269,7 +268,11 @@ impl AuthRefusal {
             Self::Secret => {
                 "wrong cluster secret: check that cluster-secret, or cluster-secret-file, is the same on all nodes"
             }
-            Self::Plain => {
+            Self::Unencrypted => {
+                "links between nodes are encrypted here (cluster-encryption yes): the connecting node retries with encryption, which \
+                 needs version 0.13 or later"
+            }
+            Self::NoCertificate => {
                 "links between nodes use TLS here: give tls-cert-file, tls-key-file, tls-ca-cert-file and tls-cluster yes"
             }
         }
@@ -281,7 +284,7 @@ mod tests {
     use storage::ids::StoreId;
 
     use super::{
-        AuthRefusal, AuthRole, Hello, LinkPurpose, PROTOCOL_VERSION, ProcessId, prove, verify,
+        AuthRefusal, AuthRole, Hello, LinkPurpose, PROTOCOL_VERSION, ProcessId, Transcript,
     };
     use crate::frame::FrameKind;
 
@@ -302,6 +305,7 @@ mod tests {
             LinkPurpose::Raft,
             LinkPurpose::Forward,
             LinkPurpose::Snapshot,
+            LinkPurpose::Control,
         ] {
             let hello = Hello { purpose, ..hello() };
             assert_eq!(Hello::decode(&hello.encode()), Ok(hello));
@@ -328,36 +332,28 @@ mod tests {
     /// Each case changes one thing that the proof must bind.
     #[test]
     fn a_proof_is_good_for_one_handshake_only() {
-        let (secret, nonce) = (b"secret".as_slice(), [3; 32]);
-        let proof = prove(secret, AuthRole::Dialer, &hello().encode(), &nonce);
-        assert!(verify(
-            secret,
-            AuthRole::Dialer,
-            &hello().encode(),
-            &nonce,
-            &proof
-        ));
-        assert!(!verify(
-            b"Secret",
-            AuthRole::Dialer,
-            &hello().encode(),
-            &nonce,
-            &proof
-        ));
-        assert!(!verify(
-            secret,
-            AuthRole::Acceptor,
-            &hello().encode(),
-            &nonce,
-            &proof
-        ));
-        assert!(!verify(
-            secret,
-            AuthRole::Dialer,
-            &hello().encode(),
-            &[4; 32],
-            &proof
-        ));
+        let secret = b"secret".as_slice();
+        let transcript = Transcript {
+            hello: hello().encode(),
+            acceptor_nonce: [3; 32],
+            channel_binding: Some([5; 32]),
+        };
+        let proof = transcript.prove(secret, AuthRole::Dialer);
+        assert!(transcript.verify(secret, AuthRole::Dialer, &proof));
+        assert!(!transcript.verify(b"Secret", AuthRole::Dialer, &proof));
+        assert!(!transcript.verify(secret, AuthRole::Acceptor, &proof));
+        for (acceptor_nonce, channel_binding) in [
+            ([4; 32], Some([5; 32])),
+            ([3; 32], Some([6; 32])),
+            ([3; 32], None),
+        ] {
+            let other = Transcript {
+                acceptor_nonce,
+                channel_binding,
+                ..transcript
+            };
+            assert!(!other.verify(secret, AuthRole::Dialer, &proof));
+        }
         let others = [
             Hello {
                 purpose: LinkPurpose::Forward,
@@ -386,8 +382,12 @@ mod tests {
             },
         ];
         for other in others {
+            let changed = Transcript {
+                hello: other.encode(),
+                ..transcript
+            };
             assert!(
-                !verify(secret, AuthRole::Dialer, &other.encode(), &nonce, &proof),
+                !changed.verify(secret, AuthRole::Dialer, &proof),
                 "{other:?}"
             );
         }
@@ -403,6 +403,8 @@ mod tests {
             AuthRefusal::OwnId,
             AuthRefusal::WrongStore,
             AuthRefusal::Secret,
+            AuthRefusal::NoCertificate,
+            AuthRefusal::Unencrypted,
         ];
         for refusal in all {
             assert!(

@@ -21,6 +21,7 @@ use crate::frame::{Frame, FrameError, FrameKind, FrameReader};
 use crate::options::TransportOptions;
 use crate::outbox::SendBuffer;
 use crate::pulse::Pulse;
+use crate::round_trips::RoundTrips;
 use crate::socket::LinkSocket;
 
 /// Why an open link ended.
@@ -134,12 +135,17 @@ pub(crate) struct Connection {
     bytes: ByteCounters,
     /// Receives this connection's pings and pongs, to detect a second process of the peer.
     pulse: Option<Arc<Pulse>>,
+    /// Receives them to measure the network.
+    round_trips: Option<Arc<RoundTrips>>,
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
         if let Some(pulse) = &self.pulse {
             pulse.ends();
+        }
+        if let Some(round_trips) = &self.round_trips {
+            round_trips.ends();
         }
     }
 }
@@ -174,6 +180,7 @@ impl Connection {
             last_silence: None,
             bytes: ByteCounters::new(purpose),
             pulse: None,
+            round_trips: None,
         }
     }
 
@@ -182,6 +189,22 @@ impl Connection {
         pulse.begins(process);
         self.pulse = Some(pulse);
         self
+    }
+
+    /// Makes a new connection time its pings, and sends the first one.
+    pub(crate) fn measure(&mut self, round_trips: Arc<RoundTrips>) {
+        self.round_trips = Some(round_trips);
+        self.ping(Instant::now());
+    }
+
+    fn ping(&mut self, now: Instant) {
+        self.out.push_with(FrameKind::Ping, Bytes::new(), |_| ());
+        if let Some(pulse) = &self.pulse {
+            pulse.asked();
+        }
+        if let Some(round_trips) = &self.round_trips {
+            round_trips.asked(now);
+        }
     }
 
     /// Waits for one event and handles it: writes from `out`, reads if `may_read`, or returns because of `wake` or the timer. Safe to
@@ -270,12 +293,7 @@ impl Connection {
             return Err(LinkError::Silent(self.silence_limit));
         }
         match self.role {
-            AuthRole::Dialer => {
-                self.out.push_with(FrameKind::Ping, Bytes::new(), |_| ());
-                if let Some(pulse) = &self.pulse {
-                    pulse.asked();
-                }
-            }
+            AuthRole::Dialer => self.ping(now),
             // The dialer's pings are not being read, so send a pong unasked.
             AuthRole::Acceptor if !may_read => {
                 self.out.push_with(FrameKind::Pong, Bytes::new(), |_| ())
@@ -293,6 +311,9 @@ impl Connection {
                 FrameKind::Pong => {
                     if let Some(pulse) = &self.pulse {
                         pulse.answered();
+                    }
+                    if let Some(round_trips) = &self.round_trips {
+                        round_trips.answered(self.last_read);
                     }
                 }
                 _ => return Ok(Some(frame)),

@@ -10,7 +10,8 @@ use storage::ids::StoreId;
 use tokio::time::Duration;
 use tracing::info;
 
-use crate::auth::ProcessId;
+use crate::auth::{LinkPurpose, ProcessId};
+use crate::control_link::ControlLink;
 use crate::forward::ForwardLink;
 use crate::link::{self, RemoteNode, TransportContext};
 use crate::raft_link::RaftLink;
@@ -20,6 +21,7 @@ use crate::raft_link::RaftLink;
 pub(crate) struct PeerLinks {
     pub(crate) remote: Arc<RemoteNode>,
     pub(crate) raft: Arc<RaftLink>,
+    pub(crate) control: Arc<ControlLink>,
     pub(crate) forward: Arc<ForwardLink>,
 }
 
@@ -41,11 +43,13 @@ pub(crate) struct LinkDirectory {
 impl LinkDirectory {
     /// The links to a node.
     pub(crate) fn get(&self, store: StoreId) -> Option<PeerLinks> {
+        self.with(store, PeerLinks::clone)
+    }
+
+    /// Uses the links to a node without cloning them.
+    pub(crate) fn with<T>(&self, store: StoreId, call: impl FnOnce(&PeerLinks) -> T) -> Option<T> {
         let links = self.links.load();
-        links
-            .iter()
-            .find(|links| links.remote.store == store)
-            .cloned()
+        links.iter().find(|it| it.remote.store == store).map(call)
     }
 
     /// All links, ascending by node id.
@@ -172,11 +176,7 @@ impl PeerLinks {
     fn start(context: &Arc<TransportContext>, store: StoreId, addresses: Vec<String>) -> Self {
         let options = &context.options;
         let remote = Arc::new(RemoteNode::new(store, addresses));
-        let raft = Arc::new(RaftLink::new(
-            store,
-            options.raft_queue_messages,
-            options.raft_queue_bytes,
-        ));
+        let raft = Arc::new(RaftLink::new(store, LinkPurpose::Raft, options));
         let forward = Arc::new(ForwardLink::new(store, options.clone()));
         context.tasks.spawn(link::keep(
             Arc::clone(context),
@@ -189,6 +189,7 @@ impl PeerLinks {
             Arc::clone(&forward),
         ));
         Self {
+            control: Arc::new(ControlLink::new(&remote, options)),
             remote,
             raft,
             forward,

@@ -4,21 +4,22 @@
 
 use std::io;
 
-use os::tls;
+use os::tls::{self, LinkEncryption};
 use storage::ids::StoreId;
 use thiserror::Error;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Duration, timeout};
 
 use crate::DialAnswer;
 use crate::auth::{
-    self, AuthProof, AuthRefusal, AuthRole, ESTABLISHED_CODE, ESTABLISHED_TEXT, HELLO_BYTES, Hello,
-    LinkPurpose, Nonce, PROTOCOL_VERSION, ProcessId, Rejection, TWIN_CODE,
+    AuthProof, AuthRefusal, AuthRole, ESTABLISHED_CODE, ESTABLISHED_TEXT, HELLO_BYTES, Hello,
+    LinkPurpose, Nonce, PROTOCOL_VERSION, ProcessId, Rejection, TWIN_CODE, Transcript,
 };
 use crate::directory::LinkDirectory;
 use crate::frame::{FrameError, FrameHeader, FrameKind, HEADER_BYTES, header};
 use crate::link::TransportContext;
 use crate::secrets::Secrets;
+use crate::socket::LinkSocket;
 
 /// How long a refused connection stays open so that the reason arrives, and how many of its bytes are discarded meanwhile. Closing with
 /// unread bytes would reset the connection and lose the reason.
@@ -28,11 +29,6 @@ const LINGER_BYTES: usize = 64 * 1024;
 /// The reply to a client of another protocol. It is readable in redis-cli, telnet and a browser.
 const FOREIGN_REPLY: &[u8] =
     b"-ERR this port is for TinyKV peers only, clients use the node's own port\r\n";
-
-/// A stream over which a handshake can run.
-pub(crate) trait HandshakeIo: AsyncRead + AsyncWrite + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin> HandshakeIo for S {}
 
 /// This node's identity in handshakes.
 pub(crate) struct LinkIdentity {
@@ -163,9 +159,17 @@ impl HandshakeError {
         matches!(self, Self::RefusedByPeer { .. } | Self::Established { .. })
     }
 
-    /// Whether the other side requires TLS.
-    pub(crate) fn is_for_tls(&self) -> bool {
-        matches!(self, Self::RefusedByPeer { code, .. } if *code == AuthRefusal::Plain.code())
+    /// The stronger encryption that the other side requires, if that is why it has refused.
+    pub(crate) fn required_encryption(&self) -> Option<LinkEncryption> {
+        match *self {
+            Self::RefusedByPeer { code, .. } if code == AuthRefusal::Unencrypted.code() => {
+                Some(LinkEncryption::Secret)
+            }
+            Self::RefusedByPeer { code, .. } if code == AuthRefusal::NoCertificate.code() => {
+                Some(LinkEncryption::Certificates)
+            }
+            _ => None,
+        }
     }
 
     /// Whether the other side refused this node as a non-member.
@@ -175,8 +179,8 @@ impl HandshakeError {
 }
 
 /// Writes a frame of up to 256 bytes.
-pub(crate) async fn write_frame<S: HandshakeIo>(
-    stream: &mut S,
+pub(crate) async fn write_frame(
+    stream: &mut LinkSocket,
     kind: FrameKind,
     payload: &[u8],
 ) -> io::Result<()> {
@@ -190,8 +194,8 @@ pub(crate) async fn write_frame<S: HandshakeIo>(
 }
 
 /// Reads a frame of exactly `N` bytes, or the refusal that may come in its place.
-pub(crate) async fn read_frame<S: HandshakeIo, const N: usize>(
-    stream: &mut S,
+pub(crate) async fn read_frame<const N: usize>(
+    stream: &mut LinkSocket,
     kind: FrameKind,
 ) -> Result<[u8; N], HandshakeError> {
     let mut head = [0; HEADER_BYTES];
@@ -233,8 +237,8 @@ pub(crate) async fn read_frame<S: HandshakeIo, const N: usize>(
 
 /// The dialer's side. `Ok` means that the acceptor is `to`, knows `secret`, and has accepted this node. It holds the acceptor's process, if
 /// the acceptor identifies it.
-pub(crate) async fn dial<S: HandshakeIo>(
-    stream: &mut S,
+pub(crate) async fn dial(
+    stream: &mut LinkSocket,
     identity: &LinkIdentity,
     secret: &[u8],
     to: StoreId,
@@ -257,10 +261,14 @@ pub(crate) async fn dial<S: HandshakeIo>(
         }
         challenge => challenge?,
     };
-    let proof = auth::prove(secret, AuthRole::Dialer, &hello, &acceptor_nonce);
+    let transcript = Transcript {
+        hello,
+        acceptor_nonce,
+        channel_binding: stream.channel_binding(),
+    };
+    let proof = transcript.prove(secret, AuthRole::Dialer);
     write_frame(stream, FrameKind::Proof, &proof).await?;
-    let proves =
-        |role, proof: &AuthProof| auth::verify(secret, role, &hello, &acceptor_nonce, proof);
+    let proves = |role, proof: &AuthProof| transcript.verify(secret, role, proof);
     match read_frame(stream, FrameKind::Welcome).await {
         Ok(welcome) if proves(AuthRole::Acceptor, &welcome) => Ok(ProcessId::of(&acceptor_nonce)),
         Err(HandshakeError::TwinLives { proof, .. }) if !proves(AuthRole::Witness, &proof) => {
@@ -279,17 +287,12 @@ pub(crate) async fn dial<S: HandshakeIo>(
 }
 
 /// The acceptor's side. Returns the caller and its purpose. A refused caller has been sent the reason when this returns.
-pub(crate) async fn accept<S: HandshakeIo>(
-    stream: &mut S,
+pub(crate) async fn accept(
+    stream: &mut LinkSocket,
     context: &TransportContext,
-    may_be_plain: bool,
     limit: Duration,
 ) -> Result<Dialer, HandshakeError> {
-    let result = timeout(
-        limit,
-        accept_unbounded(stream, context, may_be_plain, limit / 2),
-    )
-    .await;
+    let result = timeout(limit, accept_unbounded(stream, context, limit / 2)).await;
     let error = match result.unwrap_or(Err(HandshakeError::TimedOut)) {
         Ok(accepted) => return Ok(accepted),
         Err(error) => error,
@@ -305,35 +308,41 @@ pub(crate) async fn accept<S: HandshakeIo>(
     Err(error)
 }
 
-async fn accept_unbounded<S: HandshakeIo>(
-    stream: &mut S,
+async fn accept_unbounded(
+    stream: &mut LinkSocket,
     context: &TransportContext,
-    may_be_plain: bool,
     sign_of_life: Duration,
 ) -> Result<Dialer, HandshakeError> {
     let (identity, directory) = (&context.identity, &context.directory);
     let bytes = read_hello(stream).await?;
     let hello = Hello::decode(&bytes).map_err(HandshakeError::Refused)?;
-    if !may_be_plain {
-        return Err(HandshakeError::Refused(AuthRefusal::Plain));
+    let required = context.tls.required_encryption();
+    if stream.encryption() < required {
+        return Err(HandshakeError::Refused(match required {
+            LinkEncryption::Certificates => AuthRefusal::NoCertificate,
+            _ => AuthRefusal::Unencrypted,
+        }));
     }
     let is_meeting = hello.purpose == LinkPurpose::Meeting;
     let is_mistaken = !is_meeting && hello.cluster_id != identity.cluster_id;
     if !is_meeting && !is_mistaken {
         check(&hello, identity, directory).map_err(HandshakeError::Refused)?;
     }
-    let acceptor_nonce = identity.nonce()?;
-    write_frame(stream, FrameKind::Challenge, &acceptor_nonce).await?;
+    let transcript = Transcript {
+        hello: bytes,
+        acceptor_nonce: identity.nonce()?,
+        channel_binding: stream.channel_binding(),
+    };
+    write_frame(stream, FrameKind::Challenge, &transcript.acceptor_nonce).await?;
     let proof = read_frame(stream, FrameKind::Proof).await?;
     let secrets = identity.secrets.all();
-    let proved =
-        |secret: &&Vec<u8>| auth::verify(secret, AuthRole::Dialer, &bytes, &acceptor_nonce, &proof);
+    let proved = |secret: &&Vec<u8>| transcript.verify(secret, AuthRole::Dialer, &proof);
     let secret = secrets.iter().find(proved);
     let secret = secret.ok_or(HandshakeError::Refused(AuthRefusal::Secret))?;
     if is_mistaken {
         let refusal = if context.handler.is_established() {
             let role = AuthRole::Established(rejection(&hello, context));
-            let proof = auth::prove(secret, role, &bytes, &acceptor_nonce);
+            let proof = transcript.prove(secret, role);
             refused_with(
                 ESTABLISHED_CODE,
                 &format!("{ESTABLISHED_TEXT}{}", hex::encode(proof)),
@@ -353,11 +362,11 @@ async fn accept_unbounded<S: HandshakeIo>(
     if let Some(process) = process.filter(|_| !is_meeting)
         && let Some(address) = directory.twin_of(store, process, sign_of_life).await
     {
-        let proof = auth::prove(secret, AuthRole::Witness, &bytes, &acceptor_nonce);
+        let proof = transcript.prove(secret, AuthRole::Witness);
         write_frame(stream, FrameKind::Refused, &twin_payload(&proof, &address)).await?;
         return Err(HandshakeError::Twin { store, address });
     }
-    let welcome = auth::prove(secret, AuthRole::Acceptor, &bytes, &acceptor_nonce);
+    let welcome = transcript.prove(secret, AuthRole::Acceptor);
     write_frame(stream, FrameKind::Welcome, &welcome).await?;
     Ok(Dialer {
         store,
@@ -397,7 +406,7 @@ fn check(
 }
 
 /// Reads the hello. The first read may take as much as the whole frame: the dialer sends nothing more before the challenge.
-async fn read_hello<S: HandshakeIo>(stream: &mut S) -> Result<[u8; HELLO_BYTES], HandshakeError> {
+async fn read_hello(stream: &mut LinkSocket) -> Result<[u8; HELLO_BYTES], HandshakeError> {
     const WHOLE: usize = HEADER_BYTES + HELLO_BYTES;
     let mut frame = [0; WHOLE];
     let mut filled = 0;
@@ -436,8 +445,6 @@ fn looks_like(bytes: &[u8]) -> &'static str {
         "a Redis client"
     } else if HTTP.iter().any(|method| bytes.starts_with(method)) {
         "an HTTP client"
-    } else if bytes.starts_with(&[0x16, 0x03]) {
-        "a TLS client"
     } else if bytes.first().is_some_and(u8::is_ascii_alphabetic) {
         "a Redis or other text client"
     } else {
@@ -462,7 +469,7 @@ fn refused_with(code: u8, text: &str) -> Vec<u8> {
 }
 
 /// Sends a last message, and waits within limits until the peer hangs up.
-async fn linger<S: HandshakeIo>(stream: &mut S, last_word: &[u8]) {
+async fn linger(stream: &mut LinkSocket, last_word: &[u8]) {
     let talk = async {
         stream.write_all(last_word).await?;
         stream.shutdown().await?;

@@ -9,6 +9,7 @@
 //! | Purpose | Connections | Dialer to acceptor | Acceptor to dialer | If a limit is exceeded or there is no connection |
 //! |---|---|---|---|---|
 //! | raft | one per peer, kept open | Raft messages, in order | pongs | the message is dropped; [`Handler::unreachable`] |
+//! | control | one per voter, kept open after [`Transport::link_health`] | heartbeats, votes and their responses | pongs | the message takes the raft link |
 //! | forward | one per peer, kept open | requests with an ID | responses, in any order | [`ForwardError::NotSent`] |
 //! | snapshot | one per snapshot, reopened after a failure | the MsgSnapshot, then rate-limited chunks | the position to resume from; one acknowledgement | [`Handler::snapshot_sent`] with false |
 //! | meeting | one per [`Transport::meet`] | a [`ClusterStanding`] | a [`ClusterStanding`] | `None` |
@@ -63,12 +64,13 @@
 //! and in the opposite direction. The dialer sends its proof first, so an unauthenticated client of the port gets no data from which to
 //! guess the secret.
 //!
-//! The handshake does not encrypt the traffic or protect later packets from tampering. `tls-cluster` provides both ([`os::tls`]).
-//! Without it, the nodes need a trusted network, and the secret should be long and random.
+//! The handshake does not encrypt the traffic or protect later packets from tampering. TLS does both ([`os::tls`]), with certificates
+//! (`tls-cluster`) or without (`cluster-encryption`). Without certificates, each proof also covers the TLS connection's channel binding.
+//! A man in the middle has two TLS connections with different bindings, so the proofs that he relays are rejected.
 //!
-//! With TLS, the TLS handshake precedes the hello, and the acceptor detects it from the first byte. An acceptor that requires TLS rejects a
-//! plaintext hello with a special code, and a dialer that has certificates then reconnects with TLS. A cluster can therefore enable TLS in
-//! a rolling restart. A connection never falls back to plaintext.
+//! The TLS handshake precedes the hello, and the acceptor detects it from the first byte. An acceptor rejects a hello on a connection with
+//! weaker encryption than it requires, and the code of the refusal names that encryption. A dialer that can provide it then reconnects.
+//! A cluster can therefore enable TLS in a rolling restart. A node never dials with weaker encryption than it requires itself.
 //!
 //! A handshake must finish within [`TransportOptions::handshake_timeout`]. At most [`TransportOptions::unauthenticated_connections`]
 //! handshakes may be in progress, and the oldest is closed when there are more. Each rejection logs a line that says what to check, but a
@@ -95,6 +97,7 @@
 
 mod auth;
 mod connection;
+mod control_link;
 mod counters;
 mod directory;
 mod forward;
@@ -111,6 +114,7 @@ mod outbox;
 mod progress;
 mod pulse;
 mod raft_link;
+mod round_trips;
 mod secrets;
 mod shortcut;
 mod snapshot_pace;
@@ -123,6 +127,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use os::link_health::LinkHealth;
 use smallvec::SmallVec;
 use storage::ids::{RegionId, StoreId};
 use storage::peer_storage::LargeEntry;
@@ -180,7 +185,7 @@ pub enum DialAnswer {
 
 /// Receives messages and events from the links. The links' tasks call it, so no method may block.
 pub trait Handler: Send + Sync + 'static {
-    /// A raft message from a peer, in the order of its sending.
+    /// A raft message from a peer, in the order of its sending. Only heartbeats and votes may overtake other messages.
     fn raft(&self, message: RaftMessage);
     /// A large entry of the next raft message, in a buffer that the log can keep without copying.
     fn large_entry(&self, _region: RegionId, _entry: LargeEntry) {}
@@ -373,10 +378,19 @@ impl Transport {
 
     /// Sends a raft message, from any thread, without blocking. It may be lost; Raft repeats what matters.
     pub fn send(&self, to: StoreId, message: RaftMessage) {
-        match self.links_to(to) {
-            Some(links) => links.raft.push(message),
-            None => warn!("a raft message to node {to} is dropped: it is not a member"),
+        let sent = self.context.directory.with(to, |links| {
+            let control = links.control.queue_for(&message, &self.context.options);
+            control.unwrap_or(&links.raft).push(message);
+        });
+        if sent.is_none() {
+            warn!("a raft message to node {to} is dropped: it is not a member");
         }
+    }
+
+    /// The state of the network to a node. The first call opens the control link to it, which nodes of earlier releases reject.
+    pub fn link_health(&self, to: StoreId) -> LinkHealth {
+        let health = (self.context.directory).with(to, |links| links.control.health(&self.context));
+        health.unwrap_or(LinkHealth::Down)
     }
 
     /// Sends a snapshot on its own connection, from any thread. [`Handler::snapshot_sent`] reports the end. If a snapshot of the same
@@ -500,6 +514,7 @@ impl Transport {
         // A task may have been aborted before it closed its queue. No caller may be left waiting in such a queue.
         for links in self.context.directory.all().iter() {
             links.raft.closed();
+            links.control.closed();
             links.forward.closed();
         }
     }

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use os::tls::Tls;
+use os::tls::{LinkEncryption, Tls};
 use parking_lot::Mutex;
 use storage::ids::StoreId;
 use thiserror::Error;
@@ -21,6 +21,7 @@ use crate::counters;
 use crate::directory::LinkDirectory;
 use crate::handshake::{self, HandshakeError, LinkIdentity};
 use crate::pulse::Pulse;
+use crate::round_trips::RoundTrips;
 use crate::snapshot_pace::SnapshotPace;
 use crate::snapshot_receive::Incoming;
 use crate::snapshot_send::SnapshotSends;
@@ -145,14 +146,16 @@ pub(crate) struct RemoteNode {
     pub(crate) dials: Mutex<Dials>,
     /// The node has just dialed us, so dialing it is worth trying at once.
     pub(crate) appeared: Notify,
-    /// It has refused a connection without TLS.
-    wants_tls: AtomicBool,
+    /// The encryption that it has asked for in a refusal.
+    wanted_encryption: Mutex<LinkEncryption>,
     /// How often it has refused one of this node's secrets. It may know another one.
     refused_secrets: AtomicUsize,
     /// The snapshots that are being sent to it.
     pub(crate) snapshot: SnapshotSends,
     /// Which of its processes answers on the raft link.
     pub(crate) pulse: Arc<Pulse>,
+    /// The round trips of the control link.
+    pub(crate) round_trips: Arc<RoundTrips>,
     /// Where the raft link has reached that process. The list of addresses may have changed since.
     pub(crate) reached_at: Mutex<String>,
     /// Makes the raft link reconnect, starting at the first address.
@@ -332,8 +335,11 @@ pub(crate) async fn open(
     match greeted.unwrap_or(Err(HandshakeError::TimedOut)) {
         Ok(process) => Ok((socket, process)),
         Err(error) => {
-            if error.is_for_tls() {
-                remote.wants_tls.store(true, Ordering::Relaxed);
+            if let Some(required) = error
+                .required_encryption()
+                .filter(|it| context.tls.supports(*it))
+            {
+                *remote.wanted_encryption.lock() = required;
             }
             if error.is_for_secret() {
                 refused.fetch_add(1, Ordering::Relaxed);
@@ -375,15 +381,21 @@ async fn secure(
     stream: TcpStream,
 ) -> Result<LinkSocket, DialError> {
     let tls = &context.tls;
-    let wanted = remote.wants_tls.load(Ordering::Relaxed) && tls.links_can();
-    if !tls.links_must() && !wanted {
+    let encryption = tls
+        .required_encryption()
+        .max(*remote.wanted_encryption.lock());
+    if encryption == LinkEncryption::None {
         return Ok(LinkSocket::Plain(stream));
     }
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let limit = context.options.handshake_timeout;
-    match timeout(limit, tls.dial_link(host, stream)).await {
+    match timeout(limit, tls.dial_link(encryption, host, stream)).await {
         Ok(Ok(stream)) => Ok(LinkSocket::Tls(Box::new(stream))),
-        Ok(Err(error)) => Err(HandshakeError::Tls(error).into()),
+        Ok(Err(error)) => {
+            // The node may have been reconfigured or rolled back. Otherwise it asks again.
+            *remote.wanted_encryption.lock() = LinkEncryption::None;
+            Err(HandshakeError::Tls(error).into())
+        }
         Err(_) => Err(HandshakeError::TimedOut.into()),
     }
 }
@@ -480,7 +492,9 @@ pub(crate) async fn keep<D: LinkDriver>(
                 outage.begin::<D>(&remote, &error.to_string());
                 if let DialError::Handshake(error) = &error {
                     // With TLS, or with another secret, the next attempt may succeed.
-                    let upgrades = error.is_for_tls() && context.tls.links_can();
+                    let upgrades = error
+                        .required_encryption()
+                        .is_some_and(|it| context.tls.supports(it));
                     let has_another =
                         error.is_for_secret() && context.identity.secrets.are_several();
                     if error.is_lasting() && !upgrades && !has_another {
@@ -494,6 +508,7 @@ pub(crate) async fn keep<D: LinkDriver>(
                     }
                 }
                 if D::PURPOSE == LinkPurpose::Raft && error.is_refused_connection() {
+                    remote.round_trips.forget();
                     context.handler.gone(remote.store);
                     notify(LinkEvent::Refused);
                 }

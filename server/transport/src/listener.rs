@@ -155,8 +155,7 @@ impl Gate {
         let limit = context.options.handshake_timeout;
         let secured = timeout(limit, secure(&context.tls, stream)).await;
         let mut socket = secured.unwrap_or(Err(HandshakeError::TimedOut))?;
-        let may_be_plain = matches!(socket, LinkSocket::Tls(_)) || !context.tls.links_must();
-        let caller = handshake::accept(&mut socket, context, may_be_plain, limit).await?;
+        let caller = handshake::accept(&mut socket, context, limit).await?;
         Ok((socket, caller))
     }
 
@@ -231,7 +230,9 @@ impl Gate {
 
     async fn serve_purpose(&self, purpose: LinkPurpose, connection: &mut Connection) -> LinkError {
         match purpose {
-            LinkPurpose::Raft => raft_link::serve(&self.context, connection).await,
+            LinkPurpose::Raft | LinkPurpose::Control => {
+                raft_link::serve(&self.context, connection).await
+            }
             LinkPurpose::Forward => forward_serve::serve(&self.context, connection).await,
             LinkPurpose::Snapshot => snapshot_receive::serve(&self.context, connection).await,
             LinkPurpose::Meeting => unreachable!("a meeting ends before it becomes a link"),
@@ -239,11 +240,11 @@ impl Gate {
     }
 }
 
-/// Begins TLS where the other side does, and there are certificates.
+/// Begins TLS if the other side does.
 async fn secure(tls: &Tls, stream: TcpStream) -> Result<LinkSocket, HandshakeError> {
     let mut first = [0];
     let begins = stream.peek(&mut first).await? > 0 && first == [tls::FIRST_BYTE];
-    if !begins || !tls.links_can() {
+    if !begins {
         return Ok(LinkSocket::Plain(stream));
     }
     match tls.accept_link(stream).await {

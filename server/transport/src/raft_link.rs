@@ -19,6 +19,7 @@ use crate::connection::{Connection, IoEvent, LinkError};
 use crate::counters::MessageCounters;
 use crate::frame::{FrameError, FrameKind};
 use crate::link::{FINISH_LIMIT, LinkDriver, TransportContext};
+use crate::options::TransportOptions;
 use crate::shortcut::Shortcut;
 
 /// More messages are encoded while fewer bytes than this are unwritten. One system call writes about this much.
@@ -31,6 +32,7 @@ const LARGEST_PARTS: usize = 4;
 /// The sending side. The store thread pushes messages, and the link's task encodes and writes all waiting ones together.
 pub(crate) struct RaftLink {
     store: StoreId,
+    purpose: LinkPurpose,
     max_messages: usize,
     max_bytes: usize,
     queue: Mutex<RaftQueue>,
@@ -58,11 +60,12 @@ impl Drop for ShortcutGuard<'_> {
 }
 
 impl RaftLink {
-    pub(crate) fn new(store: StoreId, max_messages: usize, max_bytes: usize) -> Self {
+    pub(crate) fn new(store: StoreId, purpose: LinkPurpose, options: &TransportOptions) -> Self {
         Self {
             store,
-            max_messages,
-            max_bytes,
+            purpose,
+            max_messages: options.raft_queue_messages,
+            max_bytes: options.raft_queue_bytes,
             queue: Mutex::default(),
             wake: Notify::new(),
             counters: MessageCounters::new(store),
@@ -109,6 +112,14 @@ impl RaftLink {
         if was_empty {
             self.wake.notify_one();
         }
+    }
+
+    /// Drops the queued messages, because there is no connection.
+    pub(crate) fn discard(&self) {
+        let mut queue = self.queue.lock();
+        self.counters.dropped.increment(queue.messages.len() as u64);
+        queue.messages.clear();
+        (queue.bytes, queue.overflowed) = (0, false);
     }
 
     /// Swaps the queued messages into `taken`, if that is empty. Returns true if the queue has overflowed since the last call.
@@ -162,7 +173,8 @@ impl LinkDriver for RaftLink {
     const PURPOSE: LinkPurpose = LinkPurpose::Raft;
 
     async fn drive(&self, context: &TransportContext, connection: &mut Connection) -> LinkError {
-        self.queue.lock().shortcut = connection.plain_socket().map(Shortcut::new);
+        self.queue.lock().shortcut =
+            (connection.plain_socket()).map(|socket| Shortcut::new(socket, self.purpose));
         let _guard = ShortcutGuard(self);
         let mut taken = VecDeque::new();
         let run = async {
@@ -192,15 +204,7 @@ impl LinkDriver for RaftLink {
     }
 
     fn down(&self, context: &TransportContext) {
-        let dropped = {
-            let mut queue = self.queue.lock();
-            queue.bytes = 0;
-            queue.overflowed = false;
-            let dropped = queue.messages.len();
-            queue.messages.clear();
-            dropped
-        };
-        self.counters.dropped.increment(dropped as u64);
+        self.discard();
         context.handler.unreachable(self.store);
     }
 
@@ -380,7 +384,12 @@ mod tests {
 
     #[test]
     fn a_message_larger_than_the_bound_goes_between_small_ones() {
-        let link = Arc::new(RaftLink::new(StoreId(2), 10, 4000));
+        let options = TransportOptions {
+            raft_queue_messages: 10,
+            raft_queue_bytes: 4000,
+            ..TransportOptions::default()
+        };
+        let link = Arc::new(RaftLink::new(StoreId(2), LinkPurpose::Raft, &options));
         for (bytes, waiting) in [(1, 1), (5000, 2), (1, 3), (5000, 4), (5000, 5), (5000, 5)] {
             link.push(message(&[bytes]));
             assert_eq!(link.queue.lock().messages.len(), waiting);

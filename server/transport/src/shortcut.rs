@@ -28,11 +28,11 @@ pub(crate) struct Shortcut {
 
 impl Shortcut {
     /// Creates a closed shortcut. `socket` must be non-blocking.
-    pub(crate) fn new(socket: TcpStream) -> Self {
+    pub(crate) fn new(socket: TcpStream, purpose: LinkPurpose) -> Self {
         Self {
             socket,
             unwritten: SendBuffer::default(),
-            bytes: ByteCounters::new(LinkPurpose::Raft),
+            bytes: ByteCounters::new(purpose),
             is_open: false,
         }
     }

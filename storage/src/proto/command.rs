@@ -221,6 +221,9 @@ pub struct Request {
     /// of a blocking command: `user` was allowed to run it with these users. 0: not known
     #[prost(uint64, tag = "102")]
     pub users_version: u64,
+    /// of a forwarded write: the leader refuses it if its users are newer than `users_version`; never in the log
+    #[prost(bool, tag = "104")]
+    pub checks_users: bool,
     /// only between two nodes: the sender's settled identity, or 0
     #[prost(fixed64, tag = "100")]
     pub cluster_identity: u64,
@@ -799,6 +802,25 @@ pub struct RaftMessage {
     /// in heartbeat responses: how long the oldest committed entry has waited to be applied
     #[prost(uint64, tag = "54")]
     pub apply_lag_ms: u64,
+    /// in heartbeat and append responses: the sender wants no append while this much is in flight
+    #[prost(uint64, optional, tag = "55")]
+    pub window_bytes: ::core::option::Option<u64>,
+    /// in heartbeat responses: how well the sender reaches the other voters
+    #[prost(message, optional, tag = "56")]
+    pub connectivity: ::core::option::Option<Connectivity>,
+    /// in heartbeat responses: the sender has failed lately, and should not get the leadership
+    #[prost(bool, tag = "57")]
+    pub is_on_probation: bool,
+}
+/// See raftstore::election::connectivity.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Connectivity {
+    /// without the node itself
+    #[prost(uint32, tag = "1")]
+    pub reachable_voters: u32,
+    /// to the nearest majority; 0 if no majority is reachable
+    #[prost(uint64, tag = "2")]
+    pub quorum_round_trip_us: u64,
 }
 /// A snapshot on its way from `sender`. 0 seconds left: not known.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -19,6 +19,8 @@ pub enum Client {
     Write(u64),
     /// SET, in a request that needs the newest level.
     WriteAsNewest(u64),
+    /// SET, in a request that also sets another key to a value of the second number of bytes.
+    WriteLarge(u64, usize),
     /// GET.
     Read,
     /// INCR.
@@ -136,7 +138,10 @@ impl History {
         let (op, returned) = match (action, outcome) {
             (_, Outcome::Refused) => return,
             (_, Outcome::Unknown) if action.reads_only() => return,
-            (Client::Write(value) | Client::WriteAsNewest(value), _) => {
+            (
+                Client::Write(value) | Client::WriteAsNewest(value) | Client::WriteLarge(value, _),
+                _,
+            ) => {
                 let returned = (outcome == Outcome::Written).then_some(now);
                 (Op::Write(value), returned)
             }
@@ -261,6 +266,13 @@ pub(super) fn request(id: u64, key: u8, action: Client) -> Request {
         }
         Client::Write(value) => {
             change_collections(&mut commands, value);
+            framing::push(
+                &mut commands,
+                &[b"SET", name.as_bytes(), value.to_string().as_bytes()],
+            );
+        }
+        Client::WriteLarge(value, bytes) => {
+            framing::push(&mut commands, &[b"SET", b"large", &vec![b'x'; bytes]]);
             framing::push(
                 &mut commands,
                 &[b"SET", name.as_bytes(), value.to_string().as_bytes()],

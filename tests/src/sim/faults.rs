@@ -4,6 +4,7 @@ use rand::Rng as _;
 use storage::ids::StoreId;
 use storage::level::Level;
 
+use super::network::Traffic;
 use super::power::End;
 use super::world::{SimEvent, TICK_MS, World};
 
@@ -170,7 +171,26 @@ impl World {
         self.network.latency_ns = ms * 1_000_000;
     }
 
-    /// Repairs every cut link. Held messages are lost.
+    /// Until [`World::heal`], every message from or to this node takes `ms` longer.
+    pub fn slow_network(&mut self, store: u64, ms: u64) {
+        tracing::info!(target: "sim", "the network of {store} takes {ms} ms");
+        self.network
+            .distances_ns
+            .insert(StoreId(store), ms * 1_000_000);
+    }
+
+    /// From now on, appends from `from` to `to` arrive in order, at this rate at most.
+    pub fn limit_bandwidth(&mut self, from: u64, to: u64, bytes_per_second: u64) {
+        self.network
+            .limit(StoreId(from), StoreId(to), bytes_per_second);
+    }
+
+    /// What `from` has sent to `to` since [`World::limit_bandwidth`].
+    pub fn traffic(&self, from: u64, to: u64) -> Traffic {
+        self.network.traffic(StoreId(from), StoreId(to))
+    }
+
+    /// Repairs every cut or slow link. Held messages are lost.
     pub fn heal(&mut self) {
         tracing::info!(target: "sim", "the network is whole");
         self.network.heal();

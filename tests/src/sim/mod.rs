@@ -49,6 +49,7 @@ mod world;
 
 pub use accidents::DiskImage;
 pub use client::{Client, Outcome};
+pub use network::Traffic;
 pub use sabotage::Sabotage;
 pub use watching::WatchReply;
 pub use world::{Options, World};

@@ -75,6 +75,9 @@ impl World {
                 log_end: None,
                 catch_ups: Vec::new(),
                 arrival: None,
+                window_bytes: None,
+                connectivity: None,
+                is_on_probation: false,
                 ..message
             },
             false => message,

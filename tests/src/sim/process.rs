@@ -1,10 +1,12 @@
 //! A node's process: the server's own [`EventLoop`], with the simulation as its host and its transport.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use os::link_health::LinkHealth;
 use parking_lot::Mutex;
 use raftstore::clock::Now;
 use raftstore::{DiskJob, EventLoop, FreeSpace, GroupCommit, Host, Members, StoreTransport};
@@ -34,6 +36,7 @@ struct HostState {
     is_disk_low: bool,
     space_measurements: u64,
     arrival: Option<SnapshotArrival>,
+    links: BTreeMap<StoreId, LinkHealth>,
     output: Output,
 }
 
@@ -100,6 +103,10 @@ impl StoreTransport for SimHost {
     fn arrival(&self, _: RegionId) -> Option<SnapshotArrival> {
         self.0.lock().arrival
     }
+
+    fn link_health(&self, to: StoreId) -> LinkHealth {
+        (self.0.lock().links.get(&to).copied()).unwrap_or(LinkHealth::Down)
+    }
 }
 
 /// A commit of the log. It begins, reaches the disk, and is reported, and anything may happen in between.
@@ -155,6 +162,11 @@ impl StoreProcess {
 
     pub(super) fn set_arrival(&self, arrival: Option<SnapshotArrival>) {
         self.host.0.lock().arrival = arrival;
+    }
+
+    /// Sets what the transport has measured.
+    pub(super) fn set_links(&self, links: impl Iterator<Item = (StoreId, LinkHealth)>) {
+        self.host.0.lock().links.extend(links);
     }
 
     pub(super) fn round(&self) {

@@ -1,5 +1,6 @@
 //! Runs a node's event loop in simulated time. Messages, ticks and power cuts come between the start of a write, its effect and its report.
 
+use os::link_health::LinkHealth;
 use raftstore::DiskJob;
 use raftstore::clock::Now;
 use rand::Rng as _;
@@ -88,11 +89,25 @@ impl World {
     /// Runs one round, in which the node's clocks show `now`.
     pub(super) fn round(&mut self, store: StoreId, now: Now) {
         let arriving = self.arriving_at(store);
+        let links: Vec<_> = self
+            .nodes
+            .keys()
+            .map(|to| (*to, self.link_health(store, *to)))
+            .collect();
         self.claim_entries(store);
         let process = self.node(store.get()).process().at(now);
+        process.set_links(links.into_iter());
         process.set_arrival(arriving);
         process.round();
         self.handle_output(store);
+    }
+
+    fn link_health(&self, from: StoreId, to: StoreId) -> LinkHealth {
+        let process = match self.is_up(to.get()) {
+            true => (self.nodes[&to].paused_until_ns > self.time_ns).then_some(LinkHealth::Silent),
+            false => Some(LinkHealth::Down),
+        };
+        self.network.health(from, to, process)
     }
 
     /// Carries out what the event loop has asked for.

@@ -13,6 +13,7 @@ use storage::engine::Durability;
 use storage::ids::{DbIndex, LogIndex, StoreId, Term};
 use storage::level::{self, Level};
 use storage::proto::command::{RaftMessage, RequestHeader};
+use storage::proto::raft::MessageType;
 use storage::snapshot::{ReceivedSnapshot, SnapshotSource};
 
 use super::client::{Client, History, Outcome, key_name, request};
@@ -635,7 +636,15 @@ impl World {
             self.held.push_back((to, message));
             return;
         }
-        for after_ns in self.network.delays_ns(from, to, &mut self.rng) {
+        let append =
+            (message.message.as_ref()).filter(|it| it.msg_type() == MessageType::MsgAppend);
+        let bytes = append.map(|it| it.entries.iter().map(|entry| entry.data.len() as u64).sum());
+        let delays_ns =
+            match bytes.and_then(|bytes| self.network.queue(from, to, bytes, self.time_ns)) {
+                Some(after_ns) => vec![after_ns],
+                None => self.network.delays_ns(from, to, &mut self.rng),
+            };
+        for after_ns in delays_ns {
             let kind = SimEvent::Deliver(Box::new(message.clone()));
             self.schedule(
                 Event {

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use resp::Frame;
 use rustix::process::Signal;
 use tests::process::{Authority, Client, Cluster, Load, Server, free_port, until};
-use tokio_rustls::rustls::ClientConfig;
+use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
+
+use super::metrics::exchange;
 
 const SECRET: [&str; 2] = ["--cluster-secret", "secret of the tests"];
 
@@ -216,14 +218,19 @@ fn a_cluster_is_changed_over_to_tls_node_by_node_under_load() {
     let dir = tempfile::tempdir().expect("a directory");
     let authority = Authority::new();
     let words = link_options(&dir.path().join("tls"), &authority, "no");
-    let mut cluster = Cluster::start(&options(&words));
+    let words = [&options(&words)[..], &["--cluster-encryption", "no"]].concat();
+    let mut cluster = Cluster::start(&words);
     let load = Load::start(3, &cluster.ports(), 5);
     load.wait_for(200);
-    for at in 0..3 {
+    let directives = ["--cluster-encryption", "--tls-cluster"];
+    for (directive, at) in directives
+        .into_iter()
+        .flat_map(|it| [(it, 0), (it, 1), (it, 2)])
+    {
         let node = &mut cluster.nodes[at];
         node.signal(Signal::TERM);
         node.wait();
-        node.set_option("--tls-cluster", "yes");
+        node.set_option(directive, "yes");
         node.start_again();
         node.wait_until_it_answers();
         cluster.wait_until_all_have_everything();
@@ -233,6 +240,55 @@ fn a_cluster_is_changed_over_to_tls_node_by_node_under_load() {
     for node in &cluster.nodes {
         verdict.check(&mut node.client());
     }
+}
+
+#[test]
+fn a_node_joins_an_encrypted_cluster_and_gets_a_snapshot() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let words = [&SECRET[..], &["--cluster-encryption", "yes"]].concat();
+    let first = Server::start(&dir.path().join("first"), &words);
+    assert_eq!(first.client().text(&["SET", "key", "value"]), "OK");
+    let through = format!("127.0.0.1:{}", first.port());
+    let second = Server::start(
+        &dir.path().join("second"),
+        &[&SECRET[..], &["--join", &through]].concat(),
+    );
+    until("two voters", || {
+        (first.client().info("raft", "raft_voters") == "2").then_some(())
+    });
+    assert_eq!(second.client().text(&["APPEND", "key", "s"]), "6");
+}
+
+#[test]
+fn with_metrics_tls_only_health_checks_answer_in_clear_text() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (authority, port) = (Authority::new(), free_port());
+    let more = ["--metrics-port", &port.to_string(), "--metrics-tls", "yes"];
+    let _node = TlsServer::start(dir.path(), &authority, &more);
+    let request =
+        |path: &str| format!("GET {path} HTTP/1.1\r\nHost: here\r\nConnection: close\r\n\r\n");
+    assert!(exchange(port, &request("/healthz")).starts_with("HTTP/1.1 200"));
+    for path in ["/metrics", "/"] {
+        let refusal = exchange(port, &request(path));
+        assert!(
+            refusal.starts_with("HTTP/1.1 400") && refusal.contains("https://"),
+            "{refusal}"
+        );
+    }
+    let name = "localhost".try_into().expect("a name");
+    let connection = ClientConnection::new(authority.stranger(), name).expect("a client");
+    let socket = std::net::TcpStream::connect(("127.0.0.1", port)).expect("a connection");
+    let (mut stream, mut answer) = (StreamOwned::new(connection, socket), String::new());
+    stream
+        .write_all(request("/metrics").as_bytes())
+        .expect("sent");
+    stream
+        .read_to_string(&mut answer)
+        .expect("an answer and its end");
+    assert!(
+        answer.starts_with("HTTP/1.1 200") && answer.contains("# TYPE"),
+        "{answer}"
+    );
 }
 
 #[test]

@@ -5,7 +5,10 @@ use storage::level::MEMORY_ONLY;
 use storage::proto::command::MemberAction;
 use tests::sim::{Client, Options, Outcome, Sabotage, World, swarm};
 
-use super::sabotage::{COMMITTED_TWICE, NOT_LINEARIZABLE, assert_noticed, assert_noticed_in};
+use super::sabotage::{
+    COMMITTED_TWICE, NOT_LINEARIZABLE, assert_noticed, assert_noticed_at_some_seed,
+    assert_noticed_in,
+};
 
 const SEEDS: u64 = 56;
 
@@ -331,11 +334,11 @@ fn a_witness_that_votes_for_an_older_log_is_noticed() {
 
 /// A follower becomes a witness while the leader has a full checkpoint that is older than that follower's log. That needs a level at which
 /// snapshots are read from the disk.
-fn restart_beyond_the_checkpoint(sabotage: Sabotage) {
+fn restart_beyond_the_checkpoint(seed: u64, sabotage: Sabotage) {
     let (mut world, [leader, first, second]) = cache_with(Options {
         sabotage,
         executes: MEMORY_ONLY,
-        ..Options::memory_only(1)
+        ..Options::memory_only(seed)
     });
     kill_and_restart(&mut world, &[first]);
     world.wait_for_keys();
@@ -356,7 +359,7 @@ fn restart_beyond_the_checkpoint(sabotage: Sabotage) {
 
 #[test]
 fn a_snapshot_that_is_older_than_the_log_is_noticed() {
-    assert_noticed(
+    assert_noticed_at_some_seed(
         restart_beyond_the_checkpoint,
         Sabotage::IgnoreEndOfWitness,
         "a snapshot that reaches",

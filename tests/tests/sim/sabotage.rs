@@ -77,6 +77,16 @@ pub(super) fn assert_noticed(scenario: fn(Sabotage), sabotage: Sabotage, expecte
     assert_noticed_in(0..1, expected, |_| scenario(sabotage));
 }
 
+/// [`assert_noticed`] for a scenario in which the broken rule matters only with some timings.
+pub(super) fn assert_noticed_at_some_seed(
+    scenario: fn(u64, Sabotage),
+    sabotage: Sabotage,
+    expected: &str,
+) {
+    (1..8).for_each(|seed| scenario(seed, Sabotage::None));
+    assert_noticed_in(1..8, expected, |seed| scenario(seed, sabotage));
+}
+
 fn assert_swarm_notices(sabotage: Sabotage, expected: &str) {
     assert_noticed_in(0..SEEDS, expected, |seed| {
         swarm::run(seed, sabotage);
@@ -284,8 +294,8 @@ fn an_unknown_outcome_that_is_called_a_refusal_is_noticed() {
 }
 
 /// A deposed leader's tail is longer than what replaces it, and it restarts.
-fn replace_a_longer_tail(sabotage: Sabotage) {
-    let mut world = world(1, sabotage);
+fn replace_a_longer_tail(seed: u64, sabotage: Sabotage) {
+    let mut world = world(seed, sabotage);
     let old = world.elect();
     world.write(old, 1, 1);
     world.isolate(old);
@@ -310,7 +320,7 @@ fn replace_a_longer_tail(sabotage: Sabotage) {
 
 #[test]
 fn a_stale_tail_that_stays_is_noticed() {
-    assert_noticed(
+    assert_noticed_at_some_seed(
         replace_a_longer_tail,
         Sabotage::KeepStaleTail,
         "the term decreases at entry",

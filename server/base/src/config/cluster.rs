@@ -63,6 +63,15 @@ pub(super) const ROWS: &[Directive] = &[
     )
     .own(),
     Directive::new(
+        "cluster-encryption",
+        "no",
+        bool_of!(tls.cluster_encryption),
+        "Encrypts the connections between nodes with TLS 1.3, and rejects unencrypted ones. The cluster secret authenticates them, so \
+         no certificates are needed. A node encrypts its connections to every node that requires it, even if its own value is `no`. You \
+         can therefore change the value to `yes` in a rolling restart, once all nodes run version 0.13 or later.",
+    )
+    .own(),
+    Directive::new(
         "cluster-announce-ip",
         "\"\"",
         DirectiveKind::Text { form: "an address or a host name", get: |s| s.cluster_announce_ip.clone(), set: announce::set_ip },
@@ -219,7 +228,7 @@ pub(super) const ROWS: &[Directive] = &[
         "50",
         int_of!(leader_priority, 0, 1000),
         "The priority of this node for becoming the leader. The leader transfers leadership to a node with a higher priority as soon as \
-         that node has caught up.",
+         that node has caught up, unless its disk or its network is or has lately been worse. See docs/zones.md.",
     )
     .run_time()
     .own(),

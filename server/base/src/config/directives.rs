@@ -348,6 +348,14 @@ const NETWORK: &[Directive] = &[
          - `/leader` checks that the node is the leader.",
     )
     .own(),
+    Directive::new(
+        "metrics-tls",
+        "no",
+        bool_of!(tls.metrics),
+        "Serves `metrics-port` over HTTPS, with `tls-cert-file`. Clients need no certificate. The three health checks also answer over \
+         plain HTTP, so load balancers need no change. All other plain requests get status 400.",
+    )
+    .own(),
 ];
 
 const PROCESS: &[Directive] = &[

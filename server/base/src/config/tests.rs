@@ -310,7 +310,7 @@ fn all_mistakes_are_reported_at_once() {
         format!("  {path}, line 4: 'replicaof': remove this line"),
         "  command line: --timeout: argument".to_owned(),
         "  command line: --databases: TinyKV has 16".to_owned(),
-        format!("  {path}, line 5: 'tls-port': tls-port and tls-cluster need"),
+        format!("  {path}, line 5: 'tls-port': tls-port, tls-cluster and metrics-tls need"),
     ];
     assert_eq!(lines.len(), starts.len(), "{message}");
     for (line, start) in lines.iter().zip(&starts) {

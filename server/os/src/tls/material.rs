@@ -49,10 +49,10 @@ pub enum Error {
 pub(super) struct Material {
     /// For the port for clients.
     pub(super) clients: Arc<ServerConfig>,
+    /// For `metrics-port`.
+    pub(super) https: Arc<ServerConfig>,
     /// For links to other nodes, if authorities are configured.
     pub(super) links: Option<LinkTls>,
-    /// Links without TLS are refused.
-    pub(super) links_must: bool,
 }
 
 /// Both sides of a link.
@@ -80,8 +80,8 @@ impl Material {
         let links = roots.clone().map(|roots| base.links(settings, roots));
         Ok(Some(Self {
             clients: Arc::new(base.clients(settings, roots)?),
+            https: Arc::new(base.clients(settings, None)?),
             links: links.transpose()?,
-            links_must: settings.links(),
         }))
     }
 }

@@ -1,14 +1,16 @@
-//! TLS for clients (`tls-port`) and for the links between nodes (`tls-cluster`), by rustls.
+//! TLS for clients (`tls-port`), for HTTP (`metrics-tls`) and for the links between nodes (`tls-cluster`, `cluster-encryption`), by rustls.
 //!
 //! The configured files are read at startup, when CONFIG SET changes a directive, and when the files change (`watch`). The result is one
 //! immutable `Material`. A connection starts with the current one and keeps it. Unusable files are logged, and the last good ones stay in
 //! force.
 //!
-//! A link between nodes is authenticated twice. Both sides present a certificate from the authority, and then prove the cluster secret
+//! With `tls-cluster`, a link is authenticated twice. Both sides present a certificate from the authority, and then prove the cluster secret
 //! inside TLS (`transport`). Names in node certificates are not checked, because nodes are known by their ids and may move.
 //!
 //! | file | what it holds |
 //! |---|---|
+//! | `anonymous` | TLS between nodes without certificates |
+//! | `links` | the handshakes of links between nodes |
 //! | `material` | builds the rustls configuration from files and settings |
 //! | `reasons` | why a handshake has failed |
 //! | `settings` | the values of the directives |
@@ -17,6 +19,8 @@
 //! | `verify` | the check of another node's certificate |
 //! | `watch` | files that change |
 
+mod anonymous;
+mod links;
 mod material;
 mod reasons;
 mod sessions;
@@ -33,8 +37,10 @@ use arc_swap::ArcSwapOption;
 use tokio::net::TcpStream;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConnection, StreamOwned};
-use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+use tokio_rustls::{TlsAcceptor, TlsStream};
 
+pub use anonymous::ChannelBinding;
+pub use links::{LinkEncryption, TlsLink};
 pub use material::Error;
 use material::{LinkTls, Material};
 pub use reasons::reason;
@@ -51,12 +57,17 @@ pub type BlockingTls = StreamOwned<ClientConnection, BlockingStream>;
 #[derive(Debug, Default)]
 pub struct Tls {
     current: ArcSwapOption<Material>,
+    /// It changes only with a restart, which ends the links that are open.
+    required_encryption: LinkEncryption,
 }
 
 impl Tls {
     /// Reads the files.
     pub fn open(settings: &TlsSettings) -> Result<Self, Error> {
-        let tls = Self::default();
+        let tls = Self {
+            required_encryption: settings.required_encryption(),
+            ..Self::default()
+        };
         tls.replace(settings)?;
         Ok(tls)
     }
@@ -72,17 +83,6 @@ impl Tls {
         self.current.load().is_some()
     }
 
-    /// Whether links between nodes must use TLS.
-    pub fn links_must(&self) -> bool {
-        let current = self.current.load();
-        current.as_ref().is_some_and(|material| material.links_must)
-    }
-
-    /// Whether links between nodes can use TLS: a certificate and authorities are configured.
-    pub fn links_can(&self) -> bool {
-        self.links().is_ok()
-    }
-
     fn links(&self) -> io::Result<LinkTls> {
         let current = self.current.load_full().ok_or_else(off)?;
         current.links.clone().ok_or_else(off)
@@ -95,20 +95,11 @@ impl Tls {
         Ok(acceptor.accept(stream).await?.into())
     }
 
-    /// The accepting side of a link's handshake.
-    pub async fn accept_link(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-        let acceptor = TlsAcceptor::from(self.links()?.accept);
+    /// The server's side of an HTTPS handshake. The client presents no certificate.
+    pub async fn accept_https(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+        let current = self.current.load_full().ok_or_else(off)?;
+        let acceptor = TlsAcceptor::from(Arc::clone(&current.https));
         Ok(acceptor.accept(stream).await?.into())
-    }
-
-    /// The dialing side of a link's handshake; `host` is where it was dialed.
-    pub async fn dial_link(
-        &self,
-        host: &str,
-        stream: TcpStream,
-    ) -> io::Result<TlsStream<TcpStream>> {
-        let connector = TlsConnector::from(self.links()?.dial);
-        Ok(connector.connect(server_name(host), stream).await?.into())
     }
 
     /// Wraps a connection to another node's client port in TLS. The first read or write does the handshake.
@@ -127,5 +118,7 @@ fn server_name(host: &str) -> ServerName<'static> {
 }
 
 fn off() -> io::Error {
-    io::Error::other("TLS is not configured here")
+    io::Error::other(
+        "this node has no certificates: give tls-cert-file, tls-key-file and tls-ca-cert-file",
+    )
 }

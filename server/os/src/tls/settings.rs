@@ -1,5 +1,7 @@
 //! What TLS is configured with.
 
+use super::LinkEncryption;
+
 /// The values of the TLS directives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(
@@ -21,6 +23,8 @@ pub struct TlsSettings {
     pub auth_clients: AuthClients,
     pub cluster: bool,
     pub replication: bool,
+    pub cluster_encryption: bool,
+    pub metrics: bool,
     /// As given; empty allows all. Likewise for the cipher suites.
     pub protocols: String,
     pub ciphers: String,
@@ -32,15 +36,24 @@ pub struct TlsSettings {
 }
 
 impl TlsSettings {
-    /// Whether the links between nodes are encrypted. Redis has a directive for each of its two kinds of links; here one link
+    /// Whether the links between nodes need certificates. Redis has a directive for each of its two kinds of links; here one link
     /// carries both.
     pub fn links(&self) -> bool {
         self.cluster || self.replication
     }
 
-    /// Whether any connection uses TLS.
+    /// The weakest encryption of a link between nodes.
+    pub fn required_encryption(&self) -> LinkEncryption {
+        match (self.links(), self.cluster_encryption) {
+            (true, _) => LinkEncryption::Certificates,
+            (false, true) => LinkEncryption::Secret,
+            (false, false) => LinkEncryption::None,
+        }
+    }
+
+    /// Whether any connection needs a certificate.
     pub fn is_used(&self) -> bool {
-        self.port != 0 || self.links()
+        self.port != 0 || self.links() || self.metrics
     }
 
     /// Finds values that contradict each other. The error says what to do.
@@ -57,7 +70,7 @@ impl TlsSettings {
         }
         if self.is_used() && self.cert_file.is_empty() {
             return Err(
-                "tls-port and tls-cluster need a certificate: give tls-cert-file and tls-key-file"
+                "tls-port, tls-cluster and metrics-tls need a certificate: give tls-cert-file and tls-key-file"
                     .to_owned(),
             );
         }

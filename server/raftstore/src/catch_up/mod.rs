@@ -1,7 +1,7 @@
 //! Tracks members that catch up, from the start of their snapshot until their log is nearly complete. A lagging learner counts too.
 //!
 //! The leader lists them in its heartbeats. So every node keeps the log that they need (`compact`), and a new leader continues where the
-//! former one stopped. The leader throttles writers for them if it must (`throttle`). `transfer` handles the snapshots themselves.
+//! former one stopped. The leader throttles writers for them if it must (`flow_control::throttle`). `transfer` handles the snapshots themselves.
 //!
 //! | a member | the leader |
 //! |---|---|
@@ -10,17 +10,14 @@
 //! | needs more log than `Peer::log_limit` | does so too, at the next checkpoint |
 //! | is removed, or has caught up | takes it off the list |
 
-pub(crate) mod throttle;
 pub(crate) mod transfer;
 
 use std::collections::BTreeMap;
 
 use raft::ProgressState;
-use raft::eraftpb::Message;
 use storage::ids::{LogIndex, StoreId};
 use storage::proto::command::{CatchUp, SnapshotArrival};
 
-use crate::config::MAX_INFLIGHT_APPENDS;
 use crate::peer::{Peer, peer_of, store_of};
 use crate::time::clock::Now;
 
@@ -39,12 +36,6 @@ const INSTALLATION_TRANSFERS: u64 = 4;
 
 /// The speed of a member that reads the log is measured over this time.
 const WINDOW_NS: u64 = 2 * SECOND_NS;
-
-/// A member that lags by this many bytes or more gets only [`FAR_INFLIGHT_APPENDS`] at a time.
-const FAR_BYTES: u64 = 8 << 20;
-
-/// Each append is a megabyte that the store thread reads from disk. More would delay heartbeats, and the link would drop some.
-const FAR_INFLIGHT_APPENDS: usize = 8;
 
 /// What a member that catches up is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -225,7 +216,7 @@ impl Peer {
 
     /// Called when this Peer becomes leader. It keeps the listed members, unless its log cannot continue from their snapshots.
     pub(crate) fn inherit_catch_ups(&mut self, now: Now) {
-        let (log, own) = (&self.raw.raft.raft_log, self.config.store);
+        let (log, own) = (&self.raft.raft_log, self.config.store);
         self.catch_ups.retain(|store, lagging| {
             (lagging.moved_ns, lagging.matched_before) = (now.monotonic_ns, 0);
             let fits = |it: SnapshotArrival| log.match_term(it.index, it.term);
@@ -238,7 +229,6 @@ impl Peer {
         if !self.is_leader() {
             return;
         }
-        self.limit_appends();
         self.list_learners(now);
         for (store, mut lagging) in std::mem::take(&mut self.catch_ups) {
             if self.follow(store, &mut lagging, now) {
@@ -246,55 +236,6 @@ impl Peer {
             } else {
                 self.abandon_snapshot(store);
             }
-        }
-    }
-
-    /// Called at a member's heartbeat response. Raft ends probing only when the member acknowledges a new entry, and an idle Region has
-    /// none. So after a snapshot or a broken connection, a member with the whole log would never count as caught up.
-    pub(crate) fn end_probing(&mut self, member: u64) {
-        let last = self.raw.raft.raft_log.last_index();
-        if let Some(progress) = self.raw.raft.mut_prs().get_mut(member)
-            && progress.state == ProgressState::Probe
-            && progress.matched == last
-            && progress.pending_request_snapshot == raft::INVALID_INDEX
-        {
-            progress.become_replicate();
-        }
-    }
-
-    /// Empties an append while committed entries wait long, or in large numbers, for their execution. So a follower takes the log no faster than it
-    /// executes it, and its leader sees the true lag. Raft sends the entries again after a heartbeat.
-    #[inline]
-    pub(crate) fn limit_unapplied(&mut self, append: &mut Message, now: Now) {
-        if !append.entries.is_empty() && !self.apply_lag.admits_append(now) {
-            return append.entries.clear();
-        }
-        let (storage, committed) = (self.storage(), LogIndex(self.raw.raft.raft_log.committed));
-        let waiting = storage
-            .log_offset(committed)
-            .saturating_sub(storage.log_offset(self.applied));
-        // A huge entry costs too much to be sent again only because of the one before it.
-        let is_huge = |bytes: usize| bytes as u64 > waiting / 2;
-        if waiting > storage.most_cached_bytes()
-            && !append.entries.iter().any(|it| is_huge(it.data.len()))
-        {
-            append.entries.clear();
-        }
-    }
-
-    fn limit_appends(&mut self) {
-        let (progresses, storage) = (self.raw.raft.prs().iter(), self.raw.store());
-        let others = progresses.filter(|(id, _)| **id != self.config.peer.get());
-        let limits: Vec<(u64, usize)> = others
-            .map(
-                |(id, progress)| match storage.log_bytes_after(LogIndex(progress.matched)) {
-                    FAR_BYTES.. => (*id, FAR_INFLIGHT_APPENDS),
-                    _ => (*id, MAX_INFLIGHT_APPENDS),
-                },
-            )
-            .collect();
-        for (id, limit) in limits {
-            self.raw.raft.adjust_max_inflight_msgs(id, limit);
         }
     }
 

@@ -67,7 +67,7 @@ impl Transfers {
     }
 
     /// Whether writes outrun the snapshot from memory that goes to this node.
-    pub(super) fn is_congested(&self, to: StoreId) -> bool {
+    pub(crate) fn is_congested(&self, to: StoreId) -> bool {
         let values = self.outgoing.get(&to).and_then(|it| it.values.as_ref());
         values
             .and_then(Weak::upgrade)
@@ -114,12 +114,12 @@ impl Peer {
             return self.transfers.stop(to);
         }
         let is_witness = self.is_witness(peer_of(to));
-        let from_memory = is_witness.then(|| self.raw.mut_store().take_from_memory(Some(index)));
-        let from_disk = || self.raw.store().snapshot_source(index);
+        let from_memory = is_witness.then(|| self.raft.storage_mut().take_from_memory(Some(index)));
+        let from_disk = || self.raft.store().snapshot_source(index);
         let Some(source) = from_memory.flatten().or_else(from_disk) else {
             // Replaced since Raft read its metadata: Raft asks again after the failure.
             return self
-                .raw
+                .raft
                 .report_snapshot(peer_of(to), SnapshotStatus::Failure);
         };
         let snapshot = SnapshotArrival {
@@ -145,7 +145,7 @@ impl Peer {
         let sent = self.transfers.outgoing.remove(&store);
         self.note_snapshot_sent(store);
         // The next snapshot should be of the newest checkpoint, and the view keeps old files on disk.
-        self.raw.mut_store().release_snapshot();
+        self.raft.storage_mut().release_snapshot();
         let own = self.config.store.get();
         if let (Some(sent), Some(lagging)) = (sent, self.catch_ups.get_mut(&store))
             && lagging.awaits(own, sent.index.get())
@@ -159,7 +159,7 @@ impl Peer {
             true => SnapshotStatus::Finish,
             false => SnapshotStatus::Failure,
         };
-        self.raw.report_snapshot(peer_of(store), status);
+        self.raft.report_snapshot(peer_of(store), status);
     }
 
     /// Stops waiting for a snapshot to `store`, from any sender.
@@ -167,7 +167,7 @@ impl Peer {
         self.transfers.stop(store);
         let progress = self.progress_of(peer_of(store));
         if progress.is_some_and(|it| it.state == ProgressState::Snapshot) {
-            self.raw
+            self.raft
                 .report_snapshot(peer_of(store), SnapshotStatus::Failure);
         }
     }
@@ -179,10 +179,7 @@ impl Peer {
         reported: Option<SnapshotArrival>,
         now: Now,
     ) {
-        if !is_answer(answer.get_msg_type())
-            || !self.is_leader()
-            || answer.term != self.raw.raft.term
-        {
+        if !is_answer(answer.get_msg_type()) || !self.is_leader() || answer.term != self.raft.term {
             return;
         }
         let (store, now_ns) = (store_of(answer.from), now.monotonic_ns);
@@ -217,7 +214,7 @@ impl Peer {
         let Some(matched) = probed.map(|progress| progress.matched) else {
             return;
         };
-        let log = &self.raw.raft.raft_log;
+        let log = &self.raft.raft_log;
         let is_stopped = |own: &OutgoingSnapshot| own.wanted_ns.is_none();
         if self.log_reaches(matched)
             || !self.log_reaches(reported.index)
@@ -226,9 +223,7 @@ impl Peer {
         {
             return;
         }
-        if let Some(progress) = self.raw.raft.mut_prs().get_mut(peer_of(store)) {
-            progress.become_snapshot(reported.index);
-        }
+        self.raft.await_snapshot(peer_of(store), reported.index);
         let listed = self.catch_ups.get(&store);
         if !listed.is_some_and(|lagging| lagging.awaits(reported.sender, reported.index)) {
             self.catch_ups
@@ -243,16 +238,16 @@ impl Peer {
         file: ReceivedSnapshot,
     ) -> Option<Message> {
         // Files of the same index have the same name.
-        let accepted = self.raw.snap().map(|it| LogIndex(it.get_metadata().index));
+        let accepted = self.raft.snap().map(|it| LogIndex(it.get_metadata().index));
         if let Some(pending) = self.transfers.pending.take()
             && ![Some(file.index()), accepted].contains(&Some(pending.file.index()))
         {
-            self.raw.mut_store().discard(pending.file);
+            self.raft.storage_mut().discard(pending.file);
         }
         self.transfers.arriving = None;
         // The file of a snapshot that Raft has accepted must stay until the next Ready installs it.
-        if message.term >= self.raw.raft.term && !self.installs() {
-            self.raw.mut_store().receive(file);
+        if message.term >= self.raft.term && !self.installs() {
+            self.raft.storage_mut().receive(file);
             return Some(message);
         }
         let arrival = SnapshotArrival {
@@ -288,9 +283,9 @@ impl Peer {
         else {
             return;
         };
-        (message.from, message.term) = (self.raw.raft.leader_id, self.raw.raft.term);
-        self.raw.mut_store().receive(file);
-        if let Err(error) = self.step_raft(message) {
+        (message.from, message.term) = (self.raft.leader_id, self.raft.term);
+        self.raft.storage_mut().receive(file);
+        if let Err(error) = self.step_snapshot(message) {
             tracing::debug!("a snapshot of an earlier term is refused: {error}");
         }
         self.observe(now);
@@ -298,7 +293,7 @@ impl Peer {
 
     /// Whether Raft has accepted a snapshot that is not installed yet, or could not accept one now.
     fn installs(&self) -> bool {
-        self.raw.snap().is_some() || self.is_stalled()
+        self.raft.snap().is_some() || self.is_stalled()
     }
 
     /// Called once a tick: stops the snapshots that nobody waits for, and removes a file that is of no use.
@@ -335,7 +330,7 @@ impl Peer {
         if !self.installs()
             && let Some(pending) = self.transfers.pending.take_if(is_useless)
         {
-            self.raw.mut_store().discard(pending.file);
+            self.raft.storage_mut().discard(pending.file);
         }
     }
 }

@@ -41,27 +41,24 @@
 //! **A leader of an older release** reports no index. The Peer waits [`REPORTING_MS`] for one. After that, an append that reaches the
 //! leader's commit index closes the gap. Such a leader probes only because the power cut broke the connection.
 
-use std::collections::BTreeMap;
-
 use raft::eraftpb::{Message, MessageType};
 use storage::ids::{PeerId, Term};
 use storage::proto::command::{LogEnd, LogGap, RaftMessage};
 
 use crate::election::gap::{ROUND_MS, TIMEOUT_MS, TailGap, whole};
 use crate::peer::ready::Outbox;
-use crate::peer::{Peer, StepResult, asks_for_a_vote, mix};
+use crate::peer::step::StepResult;
+use crate::peer::{Peer, asks_for_a_vote, mix};
 use crate::time::clock::Now;
 
 /// A leader that reports no index for this long is assumed to run an older release.
 const REPORTING_MS: u64 = 2_000;
 
-/// A Peer's state about gaps: its own and, on a leader, those of the voters.
+/// A Peer's state about a gap in its own log.
 #[derive(Debug, Default)]
 pub(crate) struct LostTail {
     /// The gap in this Peer's log.
     gap: Option<TailGap>,
-    /// On a leader: its report to each voter that has a gap.
-    reported: BTreeMap<PeerId, LogGap>,
     /// The newest term in which this Peer has led, since it started.
     led_term: u64,
     /// Questions and answers to be sent.
@@ -73,7 +70,6 @@ pub(crate) struct LostTail {
 impl LostTail {
     /// Called when this Peer becomes leader.
     pub(crate) fn on_lead(&mut self, term: u64) {
-        self.reported.clear();
         self.led_term = term;
     }
 }
@@ -86,7 +82,7 @@ impl Peer {
 
     /// Called at startup: opens a gap if the log's marks show that its tail may be lost.
     pub(crate) fn note_gap(&mut self) {
-        let Some(term) = self.raw.store().forgotten_term() else {
+        let Some(term) = self.raft.store().forgotten_term() else {
             return;
         };
         if self.is_alone() {
@@ -94,7 +90,7 @@ impl Peer {
                 "the machine restarted before all writes were synced to disk, so the last acknowledged writes may be lost: up to \
                  one second of them with appendfsync everysec, and all that the system had not flushed with appendfsync no"
             );
-            self.raw.mut_store().close_gap();
+            self.raft.storage_mut().close_gap();
             return;
         }
         let cause = match self.storage().is_damaged() {
@@ -116,7 +112,7 @@ impl Peer {
 
     fn close_gap(&mut self) {
         self.lost_tail.gap = None;
-        self.raw.mut_store().close_gap();
+        self.raft.storage_mut().close_gap();
         let last = self.stored_last();
         tracing::info!(
             "this node's log is complete again, at least up to index {last}: it votes again"
@@ -128,9 +124,9 @@ impl Peer {
         if self.lost_tail.gap.is_none() {
             return;
         }
-        let last_term = self.raw.store().last_term().get();
-        let (me, term) = (self.config.peer.get(), self.raw.raft.term);
-        let (has_leader, is_alone) = (self.raw.raft.leader_id != 0, self.is_alone());
+        let last_term = self.raft.store().last_term().get();
+        let (me, term) = (self.config.peer.get(), self.raft.term);
+        let (has_leader, is_alone) = (self.raft.leader_id != 0, self.is_alone());
         let (voters, is_damaged) = (self.all_voters(), self.storage().is_damaged());
         let Some(gap) = &mut self.lost_tail.gap else {
             return;
@@ -182,7 +178,7 @@ impl Peer {
 
     /// All voters. During a membership change, that includes the old and the new ones.
     pub(crate) fn all_voters(&self) -> Vec<u64> {
-        self.raw.raft.prs().conf().voters().ids().iter().collect()
+        self.raft.prs().conf().voters().ids().iter().collect()
     }
 
     /// Stops waiting for a voter with a newer log: either all have answered, or the timeout is over.
@@ -211,7 +207,7 @@ impl Peer {
 
     /// This node's report on the end of its log.
     fn log_end(&self) -> LogEnd {
-        let raft = &self.raw.raft;
+        let raft = &self.raft;
         LogEnd {
             last_term: raft.raft_log.last_term(),
             last_index: raft.raft_log.last_index(),
@@ -226,7 +222,7 @@ impl Peer {
     fn written_log_end(&self) -> LogEnd {
         let last_index = self.written_last().get();
         LogEnd {
-            last_term: self.raw.raft.raft_log.term(last_index).unwrap_or(0),
+            last_term: self.raft.raft_log.term(last_index).unwrap_or(0),
             last_index,
             ..self.log_end()
         }
@@ -282,15 +278,14 @@ impl Peer {
 
     /// Whether this Peer may ask for votes.
     pub(crate) fn may_campaign(&self) -> bool {
-        let log = &self.raw.raft.raft_log;
+        let log = &self.raft.raft_log;
         let gap = self.lost_tail.gap.as_ref();
         gap.is_none_or(|gap| gap.is_settled && (log.last_term(), log.last_index()) >= gap.newest())
     }
 
     /// Drops the vote requests of a campaign that Raft began on its own timer. So no voter is asked, and the term stays the same.
     pub(crate) fn withhold_candidacy(&mut self) {
-        let messages = &mut self.raw.raft.msgs;
-        messages.retain(|message| !asks_for_a_vote(message.get_msg_type()));
+        (self.raft).drop_messages(|message| asks_for_a_vote(message.get_msg_type()));
     }
 
     /// Checks a message before Raft sees it. Returns the reason if a gap forbids the message.
@@ -299,7 +294,7 @@ impl Peer {
         message: &mut Message,
         end: Option<&LogEnd>,
     ) -> Option<&'static str> {
-        let raft = &self.raw.raft;
+        let raft = &self.raft;
         match message.get_msg_type() {
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
                 let gap = self.lost_tail.gap.as_ref()?;
@@ -348,9 +343,7 @@ impl Peer {
                     beyond: true,
                     ..LogGap::default()
                 };
-                self.lost_tail
-                    .reported
-                    .insert(PeerId(message.from), reported);
+                self.followers.entry(message.from).gap = Some(reported);
                 Some("from a voter that has committed more than this leader has")
             }
             _ => None,
@@ -359,7 +352,7 @@ impl Peer {
 
     /// Whether the log lacks the entry that a heartbeat commits. A leader commits there only what this Peer has acknowledged.
     fn lacks_acknowledged_entry(&self, heartbeat: &Message) -> bool {
-        let (log, index) = (&self.raw.raft.raft_log, heartbeat.commit);
+        let (log, index) = (&self.raft.raft_log, heartbeat.commit);
         // An old copy of the log may reach the index with entries that were never committed.
         let is_replaced = || !log.match_term(index, heartbeat.log_term);
         index > log.last_index()
@@ -372,7 +365,7 @@ impl Peer {
              does not vote until the leader has brought it up to date. Either its data directory was rolled back, for example to a \
              volume snapshot, or the disk does not honour fsync"
         );
-        self.raw.mut_store().note_damage(Term(term));
+        self.raft.storage_mut().note_damage(Term(term));
         // Once the leader knows of the gap, its heartbeats would not reveal it again after a restart.
         if self.storage().has_staged() {
             self.unpersisted.hold_all_messages();
@@ -382,7 +375,7 @@ impl Peer {
 
     /// Whether the leader's entries differ from committed entries of this log. Raft would not notice that.
     fn contradicts(&self, message: &Message) -> bool {
-        let log = &self.raw.raft.raft_log;
+        let log = &self.raft.raft_log;
         if message.index > log.committed {
             return false;
         }
@@ -412,42 +405,31 @@ impl Peer {
 
     /// Handles a voter's heartbeat response, which carries its `commit` index. At the first report of a gap, this leader resets its record
     /// of the voter's progress.
-    pub(crate) fn on_voter_gap(&mut self, voter: PeerId, gap: Option<LogGap>, commit: u64) {
+    pub(crate) fn on_voter_gap(&mut self, voter: u64, gap: Option<LogGap>, commit: u64) {
+        let reported = &mut self.followers.entry(voter).gap;
         let Some(LogGap { number, .. }) = gap else {
-            self.lost_tail.reported.remove(&voter);
+            *reported = None;
             return;
         };
-        let reported = self.lost_tail.reported.get(&voter);
         if reported.is_some_and(|reported| reported.number == number) {
             // Only an append advances its commit index, and an idle Region sends none.
             if commit < self.applied.get() {
-                self.raw.raft.send_append(voter.get());
+                self.announce_commit(voter);
             }
             return;
         }
-        let raft = &mut self.raw.raft;
-        let until_index = raft.raft_log.last_index();
-        let Some(progress) = raft.mut_prs().get_mut(voter.get()) else {
-            return;
-        };
-        progress.matched = progress.matched.min(commit);
-        progress.snapshot_failure();
-        progress.become_probe();
-        raft.send_append(voter.get());
-        self.lost_tail.reported.insert(
-            voter,
-            LogGap {
-                number,
-                until_index,
-                beyond: false,
-            },
-        );
+        *reported = Some(LogGap {
+            number,
+            until_index: self.raft.raft_log.last_index(),
+            beyond: false,
+        });
+        self.raft.probe_again(voter, commit);
     }
 
     /// Handles the leader's report on this Peer's gap.
     pub(crate) fn on_gap_report(&mut self, reported: Option<LogGap>) {
         if reported.is_some_and(|reported| reported.beyond) {
-            self.lost_tail.contradicted_by = Some(self.raw.raft.leader_id);
+            self.lost_tail.contradicted_by = Some(self.raft.leader_id);
         }
         let (Some(reported), Some(gap)) = (reported, &mut self.lost_tail.gap) else {
             return;
@@ -455,9 +437,9 @@ impl Peer {
         if reported.number != gap.number {
             return;
         }
-        gap.until = Some((self.raw.raft.term, reported.until_index));
+        gap.until = Some((self.raft.term, reported.until_index));
         // Entries can be committed before this Peer has written them. The mark must stay until then: a shutdown would persist its removal.
-        let committed = self.raw.raft.raft_log.committed;
+        let committed = self.raft.raft_log.committed;
         if committed.min(self.written_last().get()) >= reported.until_index {
             self.close_gap();
         }
@@ -467,8 +449,7 @@ impl Peer {
     pub(crate) fn gap_stamps(&self, message: &Message) -> (Option<LogGap>, Option<LogEnd>) {
         match message.get_msg_type() {
             MessageType::MsgHeartbeat => {
-                let reported = self.lost_tail.reported.get(&PeerId(message.to));
-                (reported.copied(), None)
+                (self.followers.get(message.to).and_then(|it| it.gap), None)
             }
             MessageType::MsgHeartbeatResponse => {
                 let gap = self.lost_tail.gap.as_ref();

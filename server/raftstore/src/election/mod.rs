@@ -23,12 +23,15 @@
 //! process is gone is only a hint and may be wrong. Pre-vote asks the other voters, which keep their own loyalty.
 
 pub mod boot;
+pub(crate) mod connectivity;
 pub(crate) mod disk;
+pub(crate) mod fitness;
 pub(crate) mod gap;
+pub(crate) mod leadership;
 pub(crate) mod lost_tail;
 pub(crate) mod priority;
-
-use std::collections::BTreeMap;
+mod probation;
+pub(crate) mod round_trip;
 
 use storage::ids::{PeerId, StoreId};
 
@@ -57,36 +60,6 @@ const QUICK_ATTEMPTS: usize = 10;
 /// Silences are noted in periods of this many `election-timeout-ms`. The present period and the one before count.
 const PERIOD_TIMEOUTS: usize = 3;
 
-/// A round trip is the median of this many samples. An outage spoils one for each direction.
-const SAMPLES: usize = 5;
-
-/// A leader's measurements of one member.
-#[derive(Debug, Default)]
-struct RoundTrip {
-    /// The newest comes first.
-    samples_us: [u64; SAMPLES],
-    sampled_ns: u64,
-    heard_ns: u64,
-}
-
-impl RoundTrip {
-    fn record(&mut self, sent_ns: u64, now_ns: u64) {
-        self.heard_ns = now_ns;
-        // Take one sample per round trip, because all heartbeats that an outage has delayed are answered at once.
-        if sent_ns >= self.sampled_ns {
-            self.sampled_ns = now_ns;
-            self.samples_us.rotate_right(1);
-            self.samples_us[0] = now_ns.saturating_sub(sent_ns) / 1_000;
-        }
-    }
-
-    fn median_us(&self) -> u64 {
-        let mut sorted = self.samples_us;
-        sorted.sort_unstable();
-        sorted[SAMPLES / 2]
-    }
-}
-
 /// Why a Peer may campaign before the election timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ElectionReason {
@@ -113,14 +86,10 @@ pub(crate) struct Election {
     period_ticks: usize,
     /// The round trip that the leader reported last.
     pub(crate) round_trip_us: u64,
-    /// The longest round trip of all Regions of this node: see [`crate::peer::large`].
+    /// The longest round trip of all Regions of this node: see [`crate::flow_control::large`].
     pub(crate) shared_round_trip_us: u64,
     /// The latency of this node's disk. A vote must be synced, so an election takes at least as long.
     pub(crate) disk_us: u64,
-    /// On a leader: the round trip to each member.
-    round_trips: BTreeMap<PeerId, RoundTrip>,
-    /// A voter that was last heard before this is away, and its round trip does not count.
-    away_before_ns: u64,
 }
 
 impl Election {
@@ -232,44 +201,13 @@ impl Election {
         let round_trips = config.ticks_of_us(3 * self.round_trip_us);
         round_trips.clamp(SPACING_TICKS, config.election_ticks.max(SPACING_TICKS))
     }
+}
 
-    /// A member has answered the heartbeat that this leader sent at `sent_ns`.
-    pub(crate) fn on_answer(
-        &mut self,
-        config: &PeerConfig,
-        member: PeerId,
-        sent_ns: u64,
-        now_ns: u64,
-    ) {
-        self.round_trips
-            .entry(member)
-            .or_default()
-            .record(sent_ns, now_ns);
-        self.away_before_ns = now_ns.saturating_sub(2 * config.min_timeout_ns());
-    }
-
-    /// The longest round trip to a voter, in microseconds. A leader sends it with its heartbeats.
-    pub(crate) fn round_trip_us(&self, voters: &[u64]) -> u64 {
-        let of_voters = voters
-            .iter()
-            .filter_map(|&voter| self.round_trips.get(&PeerId(voter)))
-            .filter(|it| it.heard_ns >= self.away_before_ns);
-        of_voters.map(RoundTrip::median_us).max().unwrap_or(0)
-    }
-
-    /// Ticks between the heartbeats of a leader.
-    pub(crate) fn heartbeat_ticks(&self, config: &PeerConfig, voters: &[u64]) -> usize {
-        let round_trip = config.ticks_of_us(self.round_trip_us(voters));
-        let left = config.lease_ticks().saturating_sub(round_trip);
-        let most = config.heartbeat_ticks;
-        (left / HEARTBEATS_IN_LEASE).clamp(config.heartbeat_min_ticks.min(most), most)
-    }
-
-    /// Called when this Peer becomes leader.
-    pub(crate) fn on_lead(&mut self) {
-        self.on_leader();
-        self.round_trips.clear();
-    }
+/// Ticks between the heartbeats of a leader whose longest round trip to a voter is this.
+pub(crate) fn heartbeat_ticks(config: &PeerConfig, round_trip_us: u64) -> usize {
+    let left = (config.lease_ticks()).saturating_sub(config.ticks_of_us(round_trip_us));
+    let most = config.heartbeat_ticks;
+    (left / HEARTBEATS_IN_LEASE).clamp(config.heartbeat_min_ticks.min(most), most)
 }
 
 /// The parts of Raft's current state on which the decision to campaign depends.
@@ -402,60 +340,16 @@ mod tests {
         assert_eq!(election.min_timeout_ticks(&config), 50);
     }
 
-    const MS: u64 = 1_000_000;
-
-    /// A member answers a heartbeat every 50 ms during these seconds.
-    fn answer(
-        election: &mut Election,
-        member: u64,
-        round_trip_ms: u64,
-        seconds: std::ops::Range<u64>,
-    ) {
-        for ms in (seconds.start * 1_000..seconds.end * 1_000).step_by(50) {
-            election.on_answer(
-                &config(1),
-                PeerId(member),
-                (ms - round_trip_ms) * MS,
-                ms * MS,
-            );
-        }
-    }
-
-    #[test]
-    fn an_outage_does_not_count_as_a_long_round_trip() {
-        let mut election = Election::default();
-        answer(&mut election, 2, 1, 1..2);
-        for sent_ms in (2_000..5_000).step_by(50) {
-            election.on_answer(&config(1), PeerId(2), sent_ms * MS, 5_000 * MS);
-            assert_eq!(election.round_trip_us(&[1, 2, 3]), 1_000);
-        }
-    }
-
     #[test]
     fn heartbeats_are_more_frequent_on_a_slow_link_within_bounds() {
         let config = config(1);
         assert_eq!(config.lease_ticks(), 20);
-        let after = |round_trip_ms: u64| {
-            let mut election = Election::default();
-            answer(&mut election, 2, round_trip_ms, 10..30);
-            election.heartbeat_ticks(&config, &[1, 2, 3])
-        };
+        let after = |round_trip_ms: u64| heartbeat_ticks(&config, round_trip_ms * 1_000);
         assert_eq!(after(1), 5);
         assert_eq!(after(50), 5);
         assert_eq!(after(80), 4);
         assert_eq!(after(140), 2);
         assert_eq!(after(190), 1);
         assert_eq!(after(5_000), 1);
-    }
-
-    #[test]
-    fn a_leader_reports_the_longest_round_trip_of_its_voters() {
-        let mut election = Election::default();
-        for (member, round_trip_ms) in [(2, 1), (3, 2), (9, 9)] {
-            answer(&mut election, member, round_trip_ms, 1..2);
-        }
-        assert_eq!(election.round_trip_us(&[1, 2, 3]), 2_000);
-        answer(&mut election, 2, 1, 2..4);
-        assert_eq!(election.round_trip_us(&[1, 2, 3]), 1_000, "3 is away");
     }
 }

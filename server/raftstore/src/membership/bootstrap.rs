@@ -38,8 +38,9 @@ use storage::proto::command::{BootstrapMessage, RaftMessage};
 use storage::proto::store::{self as pb, BootstrapState, ClusterIdentity, StoreBirth};
 
 use crate::membership::Members;
+use crate::peer::Peer;
 use crate::peer::ready::Outbox;
-use crate::peer::{Peer, StepResult};
+use crate::peer::step::StepResult;
 use crate::time::clock::Now;
 
 /// Ticks between two rounds of questions.
@@ -296,7 +297,7 @@ impl Peer {
         self.advance_identity(now);
         if std::mem::take(&mut self.bootstrap.is_dirty) {
             let state = self.bootstrap.state.clone();
-            self.raw.mut_store().save_bootstrap_state(state);
+            self.raft.storage_mut().save_bootstrap_state(state);
             self.unpersisted.hold_all_messages();
         }
     }

@@ -126,7 +126,7 @@ impl Peer {
                 Ordering::Relaxed,
                 count_down,
             );
-            let is_outvoted = left.is_ok() && self.raw.raft.leader_id == 0;
+            let is_outvoted = left.is_ok() && self.raft.leader_id == 0;
             shared.is_outvoted.store(is_outvoted, Ordering::Relaxed);
         }
     }
@@ -190,7 +190,7 @@ impl Peer {
         is_from_leader: bool,
         theirs: Option<ClusterIdentity>,
     ) {
-        let raft = &self.raw.raft;
+        let raft = &self.raft;
         if self.is_identity_settled() || !self.is_root() || term != raft.term {
             return;
         }
@@ -214,7 +214,7 @@ impl Peer {
         if self.is_identity_settled() || !self.is_root() || !self.is_leader() {
             return;
         }
-        let raft = &self.raw.raft;
+        let raft = &self.raft;
         if let Some(mut identity) = self.bootstrap.identity() {
             identity.is_settled = raft.commit_to_current_term()
                 && raft.raft_log.committed > self.identities.picked_after.get();

@@ -13,11 +13,11 @@
 //!
 //! Nothing here matters for safety. The leader also uses the list to choose a successor, and to decide whether to refuse a removal.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
-use storage::ids::{PeerId, StoreId};
+use storage::ids::StoreId;
 use storage::proto::command::RaftMessage;
 
 use crate::peer::{Peer, mix, peer_of, store_of};
@@ -28,8 +28,6 @@ pub(crate) struct LiveMembers {
     stores: BTreeSet<StoreId>,
     /// The digest of `stores`; 0 if that is empty.
     digest: u64,
-    /// On a leader: the digest with which each member has answered last.
-    digests: BTreeMap<StoreId, u64>,
     /// The leader that sent the list.
     sender: Option<StoreId>,
     /// This node is shutting down.
@@ -44,11 +42,6 @@ impl LiveMembers {
 
     pub(crate) fn digest(&self) -> u64 {
         self.digest
-    }
-
-    /// Whether a member has responded with the digest of the current list.
-    pub(crate) fn is_known_to(&self, store: StoreId) -> bool {
-        self.digests.get(&store) == Some(&self.digest)
     }
 
     fn set(&mut self, store: StoreId, serves: bool) {
@@ -72,27 +65,7 @@ impl LiveMembers {
     /// Called when this Peer becomes leader.
     pub(crate) fn on_lead(&mut self, own: StoreId) {
         self.sender = None;
-        self.digests.clear();
         self.set(own, !self.is_stopping);
-    }
-
-    /// Called when a message to `store` was lost. That node may restart, with an empty list.
-    pub(crate) fn on_unreachable(&mut self, store: StoreId) {
-        self.digests.remove(&store);
-    }
-
-    /// The list, or only its digest, to send with a message.
-    pub(crate) fn sent_with(&self, message: &Message) -> (Vec<u64>, u64) {
-        match message.get_msg_type() {
-            MessageType::MsgHeartbeatResponse => (Vec::new(), self.digest),
-            MessageType::MsgHeartbeat if self.is_known_to(store_of(message.to)) => {
-                (Vec::new(), self.digest)
-            }
-            kind if carries_live_members(kind) => {
-                (self.stores.iter().map(|it| it.get()).collect(), 0)
-            }
-            _ => (Vec::new(), 0),
-        }
     }
 
     fn replace(&mut self, ids: &[u64]) {
@@ -122,6 +95,28 @@ impl Peer {
         std::mem::take(&mut self.live_members.has_changed)
     }
 
+    /// Whether a member has responded with the digest of the current list.
+    pub(crate) fn knows_live_members(&self, member: u64) -> bool {
+        let digest = self
+            .followers
+            .get(member)
+            .and_then(|it| it.live_members_digest);
+        digest == Some(self.live_members.digest)
+    }
+
+    /// The list, or only its digest, to send with a message.
+    pub(crate) fn live_members_to_send(&self, message: &Message) -> (Vec<u64>, u64) {
+        let LiveMembers { stores, digest, .. } = &self.live_members;
+        match message.get_msg_type() {
+            MessageType::MsgHeartbeatResponse => (Vec::new(), *digest),
+            MessageType::MsgHeartbeat if self.knows_live_members(message.to) => {
+                (Vec::new(), *digest)
+            }
+            kind if carries_live_members(kind) => (stores.iter().map(|it| it.get()).collect(), 0),
+            _ => (Vec::new(), 0),
+        }
+    }
+
     /// Updates the live members from a message. Call it before Raft sees the message, which may begin another term.
     pub(crate) fn on_live_members(&mut self, message: &Message, envelope: &RaftMessage) {
         let digest = envelope.live_members_digest;
@@ -130,13 +125,13 @@ impl Peer {
             MessageType::MsgRequestPreVoteResponse,
             MessageType::MsgRequestVoteResponse,
         ];
-        if carries_live_members(kind) && message.term >= self.raw.raft.term {
+        if carries_live_members(kind) && message.term >= self.raft.term {
             self.live_members.sender = Some(from);
             if digest == 0 {
                 self.live_members.replace(&envelope.live_members);
             }
         } else if kind == MessageType::MsgHeartbeatResponse && self.is_leader() {
-            self.live_members.digests.insert(from, digest);
+            self.followers.entry(message.from).live_members_digest = Some(digest);
         } else if votes.contains(&kind) && self.leader_store().is_none() {
             self.live_members.set(from, !envelope.is_stopping);
         }
@@ -166,7 +161,7 @@ impl Peer {
 
     /// Whether a member is live, or responds and only lacks data.
     pub(crate) fn is_active(&self, id: u64) -> bool {
-        let has_answered = self.echoes.newest_ns(PeerId(id)).is_some();
+        let has_answered = self.followers.echo_ns(id).is_some();
         id == self.config.peer.get()
             || self.live_members.stores.contains(&store_of(id))
             || (has_answered && self.answers(id) && self.lacks_data(id))

@@ -21,8 +21,8 @@ use std::sync::Arc;
 
 use os::logging::list;
 use prost::Message;
+use raft::ProgressState;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType};
-use raft::{ProgressState, StateRole};
 use storage::ids::{LogIndex, PeerId, StoreId};
 use storage::proto::command::{
     MemberAction, MemberStep, MembershipChange, MembershipEntry, Origin, RaftCmdResponse,
@@ -224,12 +224,12 @@ impl Peer {
         callback: Callback,
         now: Now,
     ) {
-        let index = LogIndex(self.raw.raft.raft_log.last_index()).next();
+        let index = LogIndex(self.raft.raft_log.last_index()).next();
         context.header = Some(self.stamp(index, now));
         let is_removal = |it: &&ConfChangeSingle| it.change_type == ConfChangeType::RemoveNode;
         let removed = changes.iter().filter(is_removal).map(|it| it.node_id);
         let leaving = PendingRemovals {
-            term: self.raw.raft.term,
+            term: self.raft.term,
             stores: removed.collect(),
         };
         let change = ConfChangeV2 {
@@ -237,14 +237,14 @@ impl Peer {
             ..ConfChangeV2::default()
         };
         let proposed = self
-            .raw
+            .raft
             .propose_conf_change(context.encode_to_vec(), change);
         if proposed.is_err() {
             callback(Err(Error::ProposalDropped));
             return;
         }
         assert_eq!(
-            self.raw.raft.raft_log.last_index(),
+            self.raft.raft_log.last_index(),
             index.get(),
             "Raft accepted a change of members without appending it"
         );
@@ -264,7 +264,7 @@ impl Peer {
         let is_leaving = |origin: &Origin| {
             origin.forward_session == 0 && self.leaving.stores.contains(&origin.store_id)
         };
-        self.leaving.term == self.raw.raft.term && request.origin.as_deref().is_some_and(is_leaving)
+        self.leaving.term == self.raft.term && request.origin.as_deref().is_some_and(is_leaving)
     }
 
     /// Checks the change, and returns its plan. A refusal tells the operator what to do.
@@ -346,7 +346,7 @@ impl Peer {
 
     /// True while an entry that changes the configuration is not executed yet, or the configuration is joint.
     pub(crate) fn is_changing(&self) -> bool {
-        self.raw.raft.has_pending_conf()
+        self.raft.has_pending_conf()
             || !self.roles.outgoing.is_empty()
             || !self.is_leader_and_applied()
     }
@@ -359,7 +359,7 @@ impl Peer {
     }
 
     fn is_voter(&self, store: StoreId) -> bool {
-        self.raw.raft.prs().conf().voters().contains(peer_of(store))
+        self.raft.prs().conf().voters().contains(peer_of(store))
     }
 
     /// Refuses a change that would leave no majority of responding voters.
@@ -450,12 +450,12 @@ impl Peer {
 
     /// Whether a member has nearly the whole log, and keeps up with applying it. An empty member could not even vote, and the others might need its vote.
     pub(crate) fn has_caught_up(&self, id: u64) -> bool {
-        let raft = &self.raw.raft;
+        let raft = &self.raft;
         raft.prs().get(id).is_some_and(|progress| {
             progress.state == ProgressState::Replicate
                 && self.answers(id)
                 && !self.is_witness(id)
-                && self.apply_lag.keeps_up(PeerId(id))
+                && self.keeps_up_with_applying(id)
                 && progress.matched + PROMOTE_WITHIN_ENTRIES >= raft.raft_log.last_index()
         })
     }
@@ -504,7 +504,7 @@ impl Peer {
         let context = MembershipEntry::decode(entry.context.clone())
             .map_err(|error| corrupt(error.to_string()))?;
         let conf_state = self
-            .raw
+            .raft
             .apply_conf_change(&change)
             .map_err(|error| corrupt(error.to_string()))?;
         self.step_down_without_vote();
@@ -519,7 +519,7 @@ impl Peer {
         region
             .observers
             .retain(|id| conf_state.learners.contains(id));
-        self.raw.mut_store().set_configuration(
+        self.raft.storage_mut().set_configuration(
             LogIndex(entry.index),
             conf_state.clone(),
             region.clone(),
@@ -547,19 +547,19 @@ impl Peer {
     /// A leader is never asked to remove or demote itself, but it may inherit such an entry from the previous leader. The `raft` crate does
     /// not make it step down then, so this function does.
     fn step_down_without_vote(&mut self) {
-        let raft = &mut self.raw.raft;
-        if !raft.promotable() && raft.state == StateRole::Leader {
+        if !self.raft.promotable() && self.is_leader() {
             tracing::info!("the leader is no longer a voter: the others will elect a new one");
-            raft.become_follower(raft.term, raft::INVALID_ID);
+            self.raft.step_down();
         }
     }
 
     /// Updates the members and their roles after the configuration was changed or loaded.
     pub(crate) fn note_members(&mut self) {
-        let conf = self.raw.raft.prs().conf().to_conf_state();
+        let conf = self.raft.prs().conf().to_conf_state();
         self.members = Arc::new(Members::of(self.region(), &conf));
         self.roles = Roles::of(conf, &self.members);
         self.clocks.on_members(&self.members);
+        (self.followers).retain(|id| self.raft.prs().get(id).is_some());
     }
 
     /// The members of the Region.

@@ -11,8 +11,6 @@ mod snapshots;
 mod votes;
 mod witness;
 
-use std::collections::BTreeMap;
-
 use os::logging::list;
 use state_machine::{KeyState, Machine, MemoryOnlyStatus};
 use storage::ids::LogIndex;
@@ -37,8 +35,6 @@ pub(crate) struct MemoryOnlyState {
     pub(crate) machine: Option<Machine>,
     /// The apply worker has new work.
     pub(crate) wakes_worker: bool,
-    /// What the members have reported to this leader in its term.
-    members: BTreeMap<u64, MemberReport>,
     /// The last entry proposed to turn the mode on or off.
     proposed: LogIndex,
     lingers_until_ns: u64,
@@ -48,11 +44,12 @@ pub(crate) struct MemoryOnlyState {
     pub(crate) contacts: votes::Contacts,
 }
 
-#[derive(Clone, Copy, Default)]
-struct MemberReport {
+/// What a member has reported to this leader about its keys.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct KeyReport {
     /// Whether it has the directive. `None` until its first heartbeat response.
     wants: Option<bool>,
-    is_witness: bool,
+    pub(crate) is_witness: bool,
     /// When the last snapshot for it had been sent.
     snapshot_sent_ns: u64,
 }
@@ -76,7 +73,6 @@ impl MemoryOnlyState {
 impl Peer {
     /// Called when this Peer has become leader. A witness appends a Reset before anything else.
     pub(crate) fn lead_memory_only(&mut self, now: Now) {
-        self.memory_only.members.clear();
         self.memory_only.contacts.clear();
         self.memory_only.proposed = LogIndex(0);
         if self.storage().is_witness() {
@@ -86,16 +82,12 @@ impl Peer {
 
     /// Each member, and whether it has the directive.
     fn wishes(&self) -> impl Iterator<Item = (u64, Option<bool>)> {
-        self.raw
-            .raft
+        self.raft
             .prs()
             .iter()
             .map(|(&id, _)| match id == self.config.peer.get() {
                 true => (id, Some(self.config.memory_only)),
-                false => (
-                    id,
-                    self.memory_only.members.get(&id).and_then(|it| it.wants),
-                ),
+                false => (id, self.followers.get(id).and_then(|it| it.keys.wants)),
             })
     }
 
@@ -163,7 +155,7 @@ impl Peer {
         else {
             return Ok(());
         };
-        let awaited = self.raw.mut_store().take_awaited_checkpoint();
+        let awaited = self.raft.storage_mut().take_awaited_checkpoint();
         awaited.inspect(|index| shared.await_checkpoint(*index));
         if awaited.is_some() || (self.is_leader() && !self.catch_ups.is_empty()) {
             self.memory_only.lingers_until_ns = now.monotonic_ns + LINGER_NS;
@@ -185,14 +177,14 @@ impl Peer {
         if may_omit && omits {
             let needed_after = self.needed_in_memory(has_room);
             if !lingers {
-                self.raw.mut_store().release_snapshot();
+                self.raft.storage_mut().release_snapshot();
             }
-            self.raw.mut_store().omit_data(needed_after)?;
+            self.raft.storage_mut().omit_data(needed_after)?;
         } else if has_room || !self.storage().omits_data() {
-            self.raw.mut_store().store_data()?;
+            self.raft.storage_mut().store_data()?;
         } else {
             // The next tick tries again. Memory must not grow meanwhile.
-            return self.raw.mut_store().omit_data(LogIndex(u64::MAX));
+            return self.raft.storage_mut().omit_data(LogIndex(u64::MAX));
         }
         self.memory_only.wakes_worker |= shared.allow_omitting(may_omit) || awaited.is_some();
         Ok(())
@@ -208,7 +200,7 @@ impl Peer {
     /// members that answer. A snapshot for the others later is cheaper than writing every entry meanwhile.
     fn needed_in_memory(&self, has_room: bool) -> LogIndex {
         // A follower has no progress of the others, and a new leader has none yet.
-        let members = self.raw.raft.prs().iter();
+        let members = self.raft.prs().iter();
         let members = members.filter(|(id, _)| !self.is_witness(**id));
         let matched = members.map(|(id, it)| (*id, self.all_matched.max(LogIndex(it.matched))));
         let catching_up = (self.catch_ups.iter()).map(|(store, it)| (peer_of(*store), it.index));

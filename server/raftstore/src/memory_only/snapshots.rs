@@ -7,7 +7,7 @@
 //! |---|---|
 //! | the receiver, the sender or the connection fails | the receiver frees what has arrived, and gets a new snapshot |
 //! | the sender loses its leadership | it keeps sending if the new leader's log continues from the snapshot (`catch_up::transfer`) |
-//! | writes outrun the transfer | they are throttled (`catch_up::throttle`); if that does not help, the transfer starts over |
+//! | writes outrun the transfer | they are throttled (`flow_control::throttle`); if that does not help, the transfer starts over |
 //! | a large database is flushed, or the sender saves its keys | the transfer starts over |
 //! | the receiver crashes during the installation, or later | it has the partial checkpoint, and is a witness again |
 
@@ -21,7 +21,7 @@ impl Peer {
     /// Called once a tick. `is_on` says whether this Peer's keys are to be sent from memory.
     pub(super) fn tend_memory_snapshot(&mut self, shared: &MemoryOnly, is_on: bool) {
         let requested = self.requested_by_witnesses().filter(|_| is_on);
-        let (storage, applied) = (self.raw.mut_store(), self.applied);
+        let (storage, applied) = (self.raft.storage_mut(), self.applied);
         storage.send_from_memory(is_on);
         let state = &mut self.memory_only;
         state.wakes_worker |= shared.order_snapshot(|source| {
@@ -36,7 +36,7 @@ impl Peer {
 
     /// The index that a snapshot must reach for all witnesses that wait for one.
     fn requested_by_witnesses(&self) -> Option<LogIndex> {
-        let waiting = self.raw.raft.prs().iter().filter(|(id, progress)| {
+        let waiting = self.raft.prs().iter().filter(|(id, progress)| {
             self.is_witness(**id)
                 && self.answers(**id)
                 && progress.state != ProgressState::Snapshot

@@ -100,7 +100,7 @@ impl Peer {
         };
         let may_win = |id: &u64| contact(*id).is_some_and(|it| !it.is_witness && !it.may_lack_tail);
         let with_keys = voters.iter().copied().filter(may_win).collect();
-        if knows_voters && self.raw.raft.prs().has_quorum(&with_keys) {
+        if knows_voters && self.raft.prs().has_quorum(&with_keys) {
             None
         } else if all(|it| it.is_witness) {
             Some(0)

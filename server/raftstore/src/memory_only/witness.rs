@@ -9,8 +9,8 @@
 //! Nothing here outlasts a term: a new leader learns all of it from the next response. The raft crate's `request_snapshot` is not used,
 //! because its follower stops answering heartbeats, which carry reads and all reports.
 
+use raft::GetEntriesContext;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
-use raft::{GetEntriesContext, INVALID_INDEX, ProgressState};
 use state_machine::decode_entry;
 use storage::ids::StoreId;
 use storage::peer_storage::{RESET_CONTEXT, SYNCED_CONTEXT};
@@ -23,12 +23,7 @@ use crate::time::clock::Now;
 impl Peer {
     /// Whether a member has told this leader that it has no keys.
     pub(crate) fn is_witness(&self, member: u64) -> bool {
-        self.is_leader()
-            && self
-                .memory_only
-                .members
-                .get(&member)
-                .is_some_and(|it| it.is_witness)
+        (self.followers.get(member)).is_some_and(|it| it.keys.is_witness)
     }
 
     /// The definitions that this leader's Reset is to carry. Its whole log is committed together with the Reset.
@@ -36,7 +31,7 @@ impl Peer {
         let Some(machine) = &self.memory_only.machine else {
             return RaftCmdRequest::default();
         };
-        let log = &self.raw.raft.raft_log;
+        let log = &self.raft.raft_log;
         let reset = machine.reset_with_definitions(|applied| {
             let entries = log.entries(applied.next().get(), None, GetEntriesContext::empty(false));
             let entries = entries.expect("entries stay in memory until they are applied");
@@ -70,35 +65,24 @@ impl Peer {
         (needs_keys && self.storage().is_witness()).then_some("while this node waits for its keys")
     }
 
-    /// Gives a message to Raft. Raft ignores a snapshot whose last entry is in the log, unless it is told that one was requested.
-    #[inline]
-    pub(crate) fn step_raft(&mut self, message: Message) -> raft::Result<()> {
-        if message.get_msg_type() != MessageType::MsgSnapshot {
-            return self.raw.step(message);
-        }
-        let log = &self.raw.raft.raft_log;
-        if let Some(file) = self.storage().received()
-            && self.storage().is_witness()
-            && file.has_keys()
-            && (file.term().get(), file.index().get()) >= (log.last_term(), log.last_index())
-        {
-            self.raw.raft.pending_request_snapshot = file.index().get();
-        }
-        let stepped = self.raw.step(message);
-        self.raw.raft.pending_request_snapshot = INVALID_INDEX;
-        if self.raw.snap().is_none() {
-            self.raw.mut_store().discard_received();
+    /// Gives a snapshot to Raft. A witness needs it even if its log has the snapshot's last entry.
+    pub(crate) fn step_snapshot(&mut self, message: Message) -> raft::Result<()> {
+        let log = &self.raft.raft_log;
+        let brings_keys = self.storage().received().is_some_and(|file| {
+            file.has_keys()
+                && (file.term().get(), file.index().get()) >= (log.last_term(), log.last_index())
+        });
+        let replaces_log = brings_keys && self.storage().is_witness();
+        let stepped = self.raft.step_snapshot(message, replaces_log);
+        if self.raft.snap().is_none() {
+            self.raft.storage_mut().discard_received();
         }
         stepped
     }
 
     /// Records a member's heartbeat response. Call it before Raft sees the response, which then sends the snapshot.
-    pub(crate) fn on_member_report(&mut self, response: &Message, envelope: &RaftMessage) {
-        let member = response.from;
-        if !self.is_leader() || response.term != self.raw.raft.term {
-            return;
-        }
-        let report = self.memory_only.members.entry(member).or_default();
+    pub(crate) fn on_key_report(&mut self, member: u64, envelope: &RaftMessage) {
+        let report = &mut self.followers.entry(member).keys;
         report.wants = Some(envelope.wants_memory_only);
         let was_witness = std::mem::replace(&mut report.is_witness, envelope.is_witness);
         // The response to an earlier heartbeat says nothing about the last snapshot.
@@ -110,16 +94,6 @@ impl Peer {
         }
     }
 
-    /// Notes a member that has no keys after its acknowledgement. It has just installed a partial snapshot, and must not pass for a complete
-    /// replica until its next heartbeat response.
-    #[inline]
-    pub(crate) fn on_acknowledgement_of_witness(&mut self, response: &Message) {
-        if self.is_leader() && response.term == self.raw.raft.term {
-            let report = self.memory_only.members.entry(response.from).or_default();
-            report.is_witness = true;
-        }
-    }
-
     fn request_snapshot(&mut self, member: u64, end: LogEnd) {
         let Some(mut least) = self
             .term_start
@@ -128,7 +102,7 @@ impl Peer {
         else {
             return;
         };
-        let raft = &self.raw.raft;
+        let raft = &self.raft;
         if end.last_term == raft.term {
             least = least.max(end.last_index);
             let mut acknowledgement = Message {
@@ -140,20 +114,13 @@ impl Peer {
             };
             acknowledgement.set_msg_type(MessageType::MsgAppendResponse);
             // It fails only for a node that is no member.
-            let _ = self.raw.step(acknowledgement);
+            let _ = self.raft.step(acknowledgement);
         }
-        if let Some(progress) = self.raw.raft.mut_prs().get_mut(member)
-            && progress.state != ProgressState::Snapshot
-        {
-            progress.become_probe();
-            progress.pending_request_snapshot = least;
-        }
+        self.raft.request_snapshot(member, least);
     }
 
     fn on_keys_restored(&mut self, member: u64) {
-        if let Some(progress) = self.raw.raft.mut_prs().get_mut(member) {
-            progress.pending_request_snapshot = INVALID_INDEX;
-        }
+        self.raft.cancel_snapshot_request(member);
         // Its snapshot may have ended where its log did.
         if let Some(lagging) = self.catch_ups.get_mut(&store_of(member)) {
             lagging.matched_before = 0;
@@ -163,10 +130,8 @@ impl Peer {
     /// Notes the end of a snapshot's transfer.
     pub(crate) fn note_snapshot_sent(&mut self, to: StoreId) {
         let next_tick_ns = self.last_tick_ns + self.config.tick_ms * 1_000_000;
-        self.memory_only
-            .members
-            .entry(peer_of(to))
-            .or_default()
-            .snapshot_sent_ns = next_tick_ns;
+        if let Some(follower) = self.followers.get_mut(peer_of(to)) {
+            follower.keys.snapshot_sent_ns = next_tick_ns;
+        }
     }
 }

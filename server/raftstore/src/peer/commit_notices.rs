@@ -93,7 +93,7 @@ impl Peer {
             .notices
             .delayed
             .extract_if(.., |it| it.index <= applied);
-        self.raw.raft.msgs.extend(due);
+        self.raft.send_delayed(due);
     }
 
     /// Whether followers may execute an entry that this leader has not.
@@ -113,7 +113,9 @@ impl Peer {
         if let Some(entry) = entries.iter().rfind(concerns_others) {
             self.notices.urgent = entry.index;
             self.publish_lease(now);
-            self.raw.raft.bcast_append();
+            for member in self.other_members() {
+                self.announce_commit(member);
+            }
         }
     }
 
@@ -126,13 +128,13 @@ impl Peer {
         let mut is_due = false;
         for (follower, reported) in &mut self.notices.listening {
             // A heartbeat commits only what its follower has acknowledged, and the other follower may have been faster.
-            let matched = self.raw.raft.prs().get(follower.get()).map(|it| it.matched);
+            let matched = self.raft.prs().get(follower.get()).map(|it| it.matched);
             let commit = matched.unwrap_or(0).min(self.applied.get());
             is_due |= commit > *reported;
             *reported = commit.max(*reported);
         }
         if is_due {
-            self.raw.ping();
+            self.raft.ping();
         }
         is_due
     }

@@ -42,21 +42,21 @@ impl Peer {
     /// Compacts the log after a checkpoint up to `index` has become durable. Entries that followers still need are kept, up to
     /// `log_retention_bytes`, or up to `log_limit` for followers that are catching up. A follower that is further behind gets a snapshot.
     pub fn on_checkpoint(&mut self, index: LogIndex) -> storage::Result<()> {
-        self.raw.mut_store().checkpointed(index);
+        self.raft.storage_mut().checkpointed(index);
         // Stubs without their data serve nobody.
         let unavailable = LogIndex(self.storage().first_available().get() - 1);
         let to = index.min(self.needed().min(self.backed_up()).max(unavailable));
-        if to >= self.raw.store().first_index() {
-            self.raw.mut_store().compact(to)?;
+        if to >= self.raft.store().first_index() {
+            self.raft.storage_mut().compact(to)?;
         } else {
-            self.raw.mut_store().spill();
+            self.raft.storage_mut().spill();
         }
         Ok(())
     }
 
     /// On a leader, the last index that all members have in their logs.
     pub(crate) fn least_matched(&self) -> LogIndex {
-        let matched = self.raw.raft.prs().iter().map(|(_, it)| it.matched);
+        let matched = self.raft.prs().iter().map(|(_, it)| it.matched);
         LogIndex(matched.min().unwrap_or(0))
     }
 
@@ -111,7 +111,7 @@ impl Peer {
 
     /// The index up to which the log can be compacted without harm to the members that it is kept for.
     fn needed(&self) -> LogIndex {
-        let (storage, tracker) = (self.raw.store(), self.raw.raft.prs());
+        let (storage, tracker) = (self.raft.store(), self.raft.prs());
         let everything = LogIndex(u64::MAX);
         if tracker.iter().len() <= 1 {
             return everything;

@@ -163,7 +163,7 @@ impl Peer {
     }
 
     fn propose_check(&mut self, now: Now) {
-        let last = LogIndex(self.raw.raft.raft_log.last_index());
+        let last = LogIndex(self.raft.raft_log.last_index());
         let consistency = &mut self.consistency;
         if last != consistency.proposed {
             (consistency.is_dirty, consistency.idle_checks) = (true, 0);

@@ -152,7 +152,7 @@ impl Peer {
             }
             self.stops.note(asked.request.stop_ms(), now.monotonic_ns);
             let mark = LogMark {
-                index: LogIndex(self.raw.raft.raft_log.last_index()),
+                index: LogIndex(self.raft.raft_log.last_index()),
                 term: self.term(),
             };
             (asked.callback)(Ok(mark.response()));

@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 
 use storage::ids::LogIndex;
 
-use crate::peer::{Peer, store_of};
+use crate::election;
+use crate::peer::Peer;
 use crate::time::clock::Now;
 
 /// A leader rests after this long without a change. It is longer than the time between two reports of a broken link or a busy process.
@@ -79,12 +80,12 @@ impl Peer {
         }
         self.heartbeats.quiet_ticks += 1;
         self.note_changes(now);
-        if self.raw.raft.election_elapsed == 0 && self.is_resting() {
+        if self.raft.election_elapsed == 0 && self.is_resting() {
             self.excuse_voters();
         }
-        match self.raw.raft.heartbeat_elapsed() {
+        match self.raft.heartbeat_elapsed() {
             0 => self.begin_turn(now),
-            elapsed if elapsed.is_multiple_of(self.beat_ticks()) => self.raw.ping(),
+            elapsed if elapsed.is_multiple_of(self.beat_ticks()) => self.raft.ping(),
             _ => {}
         }
     }
@@ -93,15 +94,15 @@ impl Peer {
     pub(crate) fn beat_ticks(&self) -> usize {
         match self.is_resting() {
             true => self.config.rest_ticks(),
-            false => self.election.heartbeat_ticks(&self.config, self.voters()),
+            false => election::heartbeat_ticks(&self.config, self.longest_round_trip_us()),
         }
     }
 
     /// Awaits all members if anything has changed. Call it before heartbeats leave.
     pub(crate) fn note_changes(&mut self, now: Now) {
         let news = HeartbeatState {
-            last_index: self.raw.raft.raft_log.last_index(),
-            committed: self.raw.raft.raft_log.committed,
+            last_index: self.raft.raft_log.last_index(),
+            committed: self.raft.raft_log.committed,
             conf_ver: self.conf_ver(),
             live_members_digest: self.live_members.digest(),
             sync_wanted: self.synced.wanted(),
@@ -109,7 +110,7 @@ impl Peer {
         if std::mem::replace(&mut self.heartbeats.news, news) == news {
             return;
         }
-        let (members, me) = (self.raw.raft.prs(), self.config.peer.get());
+        let (members, me) = (self.raft.prs(), self.config.peer.get());
         let others = members.iter().map(|(id, _)| *id).filter(|id| *id != me);
         let heartbeats = &mut self.heartbeats;
         heartbeats
@@ -121,7 +122,7 @@ impl Peer {
 
     /// Called when Raft has made a heartbeat for every member. Awaits the voters, the joining learners and the next observers in rotation.
     fn begin_turn(&mut self, now: Now) {
-        let round_trip_us = self.election.round_trip_us(self.voters());
+        let round_trip_us = self.longest_round_trip_us();
         let is_near = 2 * self.config.ticks_of_us(round_trip_us) <= self.config.heartbeat_ticks;
         if !is_near || !self.heartbeats.awaited.is_empty() || !self.catch_ups.is_empty() {
             self.stay_awake();
@@ -147,8 +148,8 @@ impl Peer {
     /// in that period. So voters that owe no response count as active.
     fn excuse_voters(&mut self) {
         for voter in &self.roles.voters {
-            if let Some(progress) = self.raw.raft.mut_prs().get_mut(*voter) {
-                progress.recent_active |= !self.heartbeats.awaited.contains_key(voter);
+            if !self.heartbeats.awaited.contains_key(voter) {
+                self.raft.count_as_active(*voter);
             }
         }
     }
@@ -160,11 +161,11 @@ impl Peer {
 
     /// Records a member's heartbeat response, which carries its `commit` index.
     pub(crate) fn note_heartbeat_answer(&mut self, member: u64, commit: u64, has_gap: bool) {
-        let (log, progress) = (&self.raw.raft.raft_log, self.progress_of(member));
+        let (log, progress) = (&self.raft.raft_log, self.progress_of(member));
         if progress.is_some_and(|it| it.matched == log.last_index())
             && commit == log.committed
             && !has_gap
-            && self.live_members.is_known_to(store_of(member))
+            && self.knows_live_members(member)
         {
             self.heartbeats.awaited.remove(&member);
         }
@@ -193,8 +194,8 @@ impl Peer {
                 2 * round_ticks + self.election.min_timeout_ticks(&self.config)
             }
         };
-        if self.raw.raft.election_elapsed >= limit_ticks {
-            self.raw.raft.leader_id = raft::INVALID_ID;
+        if self.raft.election_elapsed >= limit_ticks {
+            self.raft.forget_leader();
             self.observe(now);
         }
     }

@@ -30,7 +30,7 @@ impl Peer {
             self.unpersisted.note_room(false);
             return None;
         }
-        self.storage().is_written().then(|| self.raw.ready())
+        self.storage().is_written().then(|| self.raft.ready())
     }
 
     /// Keeps `ready` for the next call of [`Self::handle_raft_ready`], and starts `step`.
@@ -50,7 +50,7 @@ impl Peer {
         result: storage::Result<()>,
         now: Now,
     ) -> storage::Result<()> {
-        let result = self.raw.mut_store().on_install_step(result);
+        let result = self.raft.storage_mut().on_install_step(result);
         let lacks_room = matches!(result, Err(storage::Error::Full));
         self.unpersisted.note_room(!lacks_room);
         match &mut self.installation {
@@ -65,10 +65,10 @@ impl Peer {
     pub(super) fn on_installed(&mut self, index: LogIndex, now: Now) {
         self.note_members();
         // The snapshot is durable, even if entries of the same Ready are not.
-        self.raw.raft.on_persist_snap(index.get());
+        self.raft.on_persist_snapshot(index.get());
         self.synced.on_saved(index);
         self.applied = index.max(self.applied);
-        self.raw.advance_apply_to(index.get());
+        self.raft.advance_apply_to(index.get());
         self.release_reads();
         self.publish_lease(now);
     }

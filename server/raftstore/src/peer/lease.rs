@@ -15,11 +15,8 @@
 //! A virtual machine's clocks stop while its host pauses it, so a lease can outlast an election there. With `read-leases no`, only the lease
 //! of a single voter is valid, which needs no clock.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-
-use storage::ids::PeerId;
 
 use crate::time::clock::monotonic_ns;
 
@@ -81,10 +78,14 @@ impl Lease {
         }
     }
 
-    /// Whether the lease holds now, or is only suspended, as during a leader transfer. A transfer may fail, and then the leader keeps its
-    /// duties for the whole term. This check is enough for work that goes through the log, but never for a read.
+    /// Whether the lease holds now, or is only suspended, as during a leader transfer. A transfer may fail, and the leader keeps its
+    /// duties meanwhile. This check is enough for work that goes through the log, but never for a read.
     pub fn has_leader_duties(&self) -> bool {
-        monotonic_ns() < self.lease_end_ns.load(Ordering::Acquire)
+        self.has_leader_duties_at(monotonic_ns())
+    }
+
+    pub(crate) fn has_leader_duties_at(&self, now_ns: u64) -> bool {
+        now_ns < self.lease_end_ns.load(Ordering::Acquire)
     }
 
     /// Whether the lease holds now, or would with [`ReadLeases`]. So no transfer has begun in this term.
@@ -118,57 +119,9 @@ impl Lease {
     }
 }
 
-/// The newest stamp that each member has echoed in the present term.
-#[derive(Debug, Default)]
-pub(crate) struct Echoes {
-    newest_ns: BTreeMap<PeerId, u64>,
-}
-
-impl Echoes {
-    pub(crate) fn record(&mut self, peer: PeerId, probe_ns: u64) {
-        let newest = self.newest_ns.entry(peer).or_default();
-        *newest = probe_ns.max(*newest);
-    }
-
-    /// The newest stamp that `peer` has echoed.
-    pub(crate) fn newest_ns(&self, peer: PeerId) -> Option<u64> {
-        self.newest_ns.get(&peer).copied()
-    }
-
-    /// The newest stamp that a majority of `voters` has echoed; `me` echoes `now_ns`. `None` for an empty set.
-    pub(crate) fn quorum_ns(&self, voters: &[u64], me: PeerId, now_ns: u64) -> Option<u64> {
-        let stamp = |&voter: &u64| match PeerId(voter) == me {
-            true => now_ns,
-            false => self.newest_ns(PeerId(voter)).unwrap_or(0),
-        };
-        let mut stamps: Vec<u64> = voters.iter().map(stamp).collect();
-        stamps.sort_unstable_by(|a, b| b.cmp(a));
-        stamps.get(voters.len() / 2).copied()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_lease_starts_at_the_timestamp_that_a_majority_echoed() {
-        let mut echoes = Echoes::default();
-        let voters = [1, 2, 3, 4, 5];
-        assert_eq!(echoes.quorum_ns(&voters, PeerId(1), 100), Some(0));
-        echoes.record(PeerId(2), 50);
-        assert_eq!(echoes.quorum_ns(&voters, PeerId(1), 100), Some(0));
-        echoes.record(PeerId(3), 70);
-        assert_eq!(echoes.quorum_ns(&voters, PeerId(1), 100), Some(50));
-        echoes.record(PeerId(2), 40);
-        assert_eq!(
-            echoes.quorum_ns(&voters, PeerId(1), 100),
-            Some(50),
-            "an old echo does not shorten"
-        );
-        assert_eq!(echoes.quorum_ns(&[1], PeerId(1), 100), Some(100));
-        assert_eq!(echoes.quorum_ns(&[], PeerId(1), 100), None);
-    }
 
     #[test]
     fn a_revoked_lease_is_not_valid() {

@@ -7,12 +7,11 @@
 //! A node with `hold-upgrade yes` reports the level in force, as the previous release would. So the hold needs no entry in the log, one
 //! node is enough to hold the whole cluster, and a leader of any version respects it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use os::logging::list;
-use storage::ids::{LogIndex, PeerId};
+use storage::ids::LogIndex;
 use storage::level::{self, Level};
 use storage::proto::command::Request;
 
@@ -48,8 +47,6 @@ pub(crate) struct Levels {
     pub(crate) in_force: Level,
     /// Whether an entry was executed since the start. Until then, `in_force` is the lowest level, whatever the checkpoint says.
     is_known: bool,
-    /// The levels that members have reported to this leader in its term.
-    reported: BTreeMap<PeerId, Level>,
     /// The last entry proposed to raise the level.
     proposed: LogIndex,
 }
@@ -57,17 +54,12 @@ pub(crate) struct Levels {
 impl Levels {
     /// Called when this Peer becomes leader.
     pub(crate) fn on_lead(&mut self) {
-        self.reported.clear();
         self.proposed = LogIndex(0);
     }
 
     pub(crate) fn on_applied(&mut self, in_force: Level) {
         self.in_force = in_force;
         self.is_known = true;
-    }
-
-    pub(crate) fn record(&mut self, member: PeerId, executes: u32) {
-        self.reported.insert(member, Level(executes));
     }
 }
 
@@ -86,12 +78,12 @@ impl Peer {
         if member == self.config.peer.get() {
             return Some(self.supported_level());
         }
-        self.levels.reported.get(&PeerId(member)).copied()
+        self.followers.report(member).map(|it| it.executes)
     }
 
     /// On a leader: whether all other members have reported in its term that they support this level.
     pub(crate) fn do_others_support(&self, level: Level) -> bool {
-        let (raft, me) = (&self.raw.raft, self.config.peer.get());
+        let (raft, me) = (&self.raft, self.config.peer.get());
         let mut members = raft.prs().iter();
         members.all(|(&member, _)| member == me || self.executes(member) >= Some(level))
     }
@@ -106,7 +98,7 @@ impl Peer {
         {
             return;
         }
-        let members = self.raw.raft.prs().iter();
+        let members = self.raft.prs().iter();
         let least = members
             .map(|(&member, _)| self.executes(member))
             .min()
@@ -126,7 +118,7 @@ impl Peer {
             return Ok(());
         }
         let (mut older, mut is_settled) = (Vec::new(), self.is_leader_and_applied());
-        for (&member, _) in self.raw.raft.prs().iter() {
+        for (&member, _) in self.raft.prs().iter() {
             match self.executes(member) {
                 Some(level) if level >= needs => {}
                 Some(_) => older.push(member),

@@ -1,25 +1,26 @@
 //! A Region's replica on this node: its fields, its inputs, and the work after each input. The operations are in the files below:
-//! `propose`, `read`, `ready`, `persist`, `send`, `compact`.
+//! `step`, `propose`, `read`, `ready`, `persist`, `send`, `compact`.
 
 pub(crate) mod apply_lag;
-pub(crate) mod batching;
 pub(crate) mod commit_notices;
 pub(crate) mod compact;
 pub(crate) mod consistency;
 pub mod cut;
 pub(crate) mod disk_tasks;
+pub(crate) mod followers;
 pub(crate) mod heartbeats;
 pub(crate) mod install;
-pub(crate) mod large;
 pub(crate) mod lease;
 pub(crate) mod levels;
 pub(crate) mod parked;
 pub(crate) mod persist;
 pub(crate) mod propose;
+pub(crate) mod raft_node;
 pub(crate) mod read;
 pub(crate) mod ready;
 pub(crate) mod send;
 pub(crate) mod stale;
+pub(crate) mod step;
 pub(crate) mod synced;
 pub(crate) mod timeline;
 
@@ -29,27 +30,25 @@ use std::sync::atomic::AtomicBool;
 
 use keyspace::dataset::Checked;
 use raft::eraftpb::MessageType;
-use raft::{Progress, RawNode, StateRole};
+use raft::{Progress, StateRole};
 use state_machine::{Machine, Waits};
 use storage::engine::Durability;
-use storage::ids::{FIRST_REGION, LogIndex, PeerId, StoreId, Term};
+use storage::ids::{FIRST_REGION, LogIndex, StoreId, Term};
 use storage::peer_storage::PeerStorage;
-use storage::proto::command::RaftMessage;
 use storage::proto::store::Region;
-use storage::snapshot::ReceivedSnapshot;
 use tracing::Span;
 
 use crate::apply::{Applied, Callback};
 use crate::catch_up::CatchUps;
-use crate::catch_up::throttle::Throttle;
 use crate::catch_up::transfer::Transfers;
 use crate::config::PeerConfig;
 use crate::election::disk::Disks;
+use crate::election::leadership::LeadershipPolicy;
 use crate::election::lost_tail::LostTail;
-use crate::election::priority::Priorities;
 use crate::election::{Election, ElectionContext};
 use crate::error::Error;
-use crate::logger::{raft_logger, region_span};
+use crate::flow_control::FlowControl;
+use crate::logger::region_span;
 use crate::membership::bootstrap::Bootstrap;
 use crate::membership::identity::Identities;
 use crate::membership::live_members::LiveMembers;
@@ -57,28 +56,25 @@ use crate::membership::roles::Roles;
 use crate::membership::{Members, PendingRemovals};
 use crate::memory_only::MemoryOnlyState;
 use crate::peer::apply_lag::ApplyLag;
-use crate::peer::batching::Batching;
 use crate::peer::commit_notices::CommitNotices;
 use crate::peer::compact::LogPin;
 use crate::peer::consistency::Consistency;
 use crate::peer::cut::Stops;
+use crate::peer::followers::Followers;
 use crate::peer::heartbeats::Heartbeats;
 use crate::peer::install::Installation;
-use crate::peer::large::InFlightLargeEntry;
-use crate::peer::lease::{Echoes, Lease};
+use crate::peer::lease::Lease;
 use crate::peer::levels::Levels;
 use crate::peer::parked::Parked;
 use crate::peer::persist::Unpersisted;
 use crate::peer::propose::PendingProposals;
+use crate::peer::raft_node::RaftNode;
 use crate::peer::read::PendingReads;
 use crate::peer::synced::Synced;
 use crate::peer::timeline::{Timeline, WritingTime};
 use crate::time::LogicalTime;
 use crate::time::clock::Now;
 use crate::time::clocks::Clocks;
-
-/// The context that the `raft` crate gives to the votes of a transfer of leadership.
-const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 
 /// An entry that this Peer appended as a leader, and whose outcome it does not know yet.
 pub(crate) struct UncommittedEntry {
@@ -88,15 +84,6 @@ pub(crate) struct UncommittedEntry {
     /// The positions in `callbacks` of blocking commands. Each may have popped an element that only its reply contains.
     pub(crate) pops: Vec<usize>,
     pub(crate) timeline: Timeline,
-}
-
-/// What [`Peer::step`] did with a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StepResult {
-    /// Given to Raft.
-    Stepped,
-    /// Dropped, with the reason for a log line.
-    Ignored(&'static str),
 }
 
 /// The role, term and leader that were seen last, to notice a change.
@@ -119,7 +106,9 @@ pub struct Peer {
     pub(crate) config: PeerConfig,
     /// Names the Region in log lines.
     pub(crate) span: Span,
-    pub(crate) raw: RawNode<PeerStorage>,
+    pub(crate) raft: RaftNode,
+    pub(crate) followers: Followers,
+    pub(crate) flow: FlowControl,
     pub(crate) pending_proposals: PendingProposals,
     pub(crate) parked: Parked,
     pub(crate) stops: Stops,
@@ -148,19 +137,17 @@ pub struct Peer {
     pub(crate) has_slots: bool,
     seen: SeenLeadership,
     pub(crate) lease: Arc<Lease>,
-    pub(crate) echoes: Echoes,
     /// The term, id and newest stamp of the leader that was heard last.
     heard: Option<(u64, u64, u64)>,
     /// Index of the first entry of the term that this Peer leads, or of the Reset after it.
     pub(crate) term_start: Option<LogIndex>,
-    transfer_in_term: bool,
     /// When this Peer began to lead, and when it last ticked, by the monotonic clock.
     pub(crate) lead_since_ns: u64,
     pub(crate) last_tick_ns: u64,
     elections: u64,
     pub(crate) election: Election,
     pub(crate) heartbeats: Heartbeats,
-    pub(crate) priorities: Priorities,
+    pub(crate) leadership: LeadershipPolicy,
     pub(crate) consistency: Consistency,
     pub(crate) disks: Disks,
     pub(crate) bootstrap: Bootstrap,
@@ -168,14 +155,11 @@ pub struct Peer {
     pub(crate) lost_tail: LostTail,
     pub(crate) catch_ups: CatchUps,
     pub(crate) transfers: Transfers,
-    pub(crate) throttle: Throttle,
     pub(crate) writing: WritingTime,
     pub(crate) synced: Synced,
     pub(crate) levels: Levels,
     pub(crate) notices: CommitNotices,
-    pub(crate) batching: Batching,
     pub(crate) memory_only: MemoryOnlyState,
-    pub(crate) large: InFlightLargeEntry,
     pub(crate) live_members: LiveMembers,
     /// The newest check that was executed here.
     pub(crate) checked: Option<Checked>,
@@ -198,16 +182,18 @@ impl Peer {
         if config.region == FIRST_REGION {
             config.identity.set(bootstrap.identity());
         }
-        let raw = RawNode::new(&config.raft(applied), storage, &raft_logger())?;
+        let raft = RaftNode::new(&config.raft(applied), storage)?;
         let seen = SeenLeadership {
-            role: raw.raft.state,
-            term: raw.raft.term,
-            leader: raw.raft.leader_id,
+            role: raft.state,
+            term: raft.term,
+            leader: raft.leader_id,
         };
         let mut peer = Self {
             votes_refused_until_ns: now.monotonic_ns + config.loyalty_ns(),
             span: region_span(config.region),
-            raw,
+            raft,
+            followers: Followers::default(),
+            flow: FlowControl::default(),
             pending_proposals: PendingProposals::default(),
             parked: Parked::default(),
             stops: Stops::default(),
@@ -230,16 +216,14 @@ impl Peer {
             has_slots: false,
             seen,
             lease,
-            echoes: Echoes::default(),
             heard: None,
             term_start: None,
-            transfer_in_term: false,
             lead_since_ns: 0,
             last_tick_ns: now.monotonic_ns,
             elections: 0,
             election: Election::default(),
             heartbeats: Heartbeats::default(),
-            priorities: Priorities::default(),
+            leadership: LeadershipPolicy::default(),
             consistency: Consistency::default(),
             disks: Disks::default(),
             bootstrap,
@@ -247,14 +231,11 @@ impl Peer {
             lost_tail: LostTail::default(),
             catch_ups: CatchUps::default(),
             transfers: Transfers::default(),
-            throttle: Throttle::default(),
             writing: WritingTime::default(),
             synced: Synced::default(),
             levels: Levels::default(),
             notices: CommitNotices::default(),
-            batching: Batching::default(),
             memory_only: MemoryOnlyState::default(),
-            large: InFlightLargeEntry::default(),
             live_members: LiveMembers::default(),
             checked: None,
             stale_deadline_ns: None,
@@ -269,7 +250,7 @@ impl Peer {
         }
         peer.draw_election_timeout();
         if peer.is_alone() {
-            peer.raw.campaign()?;
+            peer.raft.campaign()?;
             peer.observe(now);
         }
         Ok(peer)
@@ -290,22 +271,22 @@ impl Peer {
 
     /// Raft's log and state.
     pub fn storage(&self) -> &PeerStorage {
-        self.raw.store()
+        self.raft.store()
     }
 
     /// The Region's descriptor.
     pub(crate) fn region(&self) -> &Region {
-        self.raw.store().region()
+        self.raft.store().region()
     }
 
     /// What Raft knows of a member's log; `None` if it is no member.
     pub(crate) fn progress_of(&self, member: u64) -> Option<&Progress> {
-        self.raw.raft.prs().get(member)
+        self.raft.prs().get(member)
     }
 
     /// True while this Peer leads in its present term.
     pub fn is_leader(&self) -> bool {
-        self.raw.raft.state == StateRole::Leader
+        self.raft.state == StateRole::Leader
     }
 
     /// True when this Peer leads and has applied the first entry of its term: its memory holds everything that was ever
@@ -316,24 +297,24 @@ impl Peer {
 
     /// True while no other Peer has a vote: then an entry is committed when this Peer has persisted it.
     pub(crate) fn is_alone(&self) -> bool {
-        let voters = self.raw.raft.prs().conf().voters().ids();
+        let voters = self.raft.prs().conf().voters().ids();
         let mut voters = voters.iter();
         voters.next() == Some(self.config.peer.get()) && voters.next().is_none()
     }
 
     /// True when this Peer leads and the Region has no other member, not even a learner.
     pub(crate) fn is_only_member(&self) -> bool {
-        self.is_leader() && self.raw.raft.prs().iter().len() == 1
+        self.is_leader() && self.raft.prs().iter().len() == 1
     }
 
     /// True while every entry waits for the disk.
     pub(crate) fn waits_for_disk(&self) -> bool {
-        self.raw.store().durability() == Durability::Synced
+        self.raft.store().durability() == Durability::Synced
     }
 
     /// The current term.
     pub fn term(&self) -> Term {
-        Term(self.raw.raft.term)
+        Term(self.raft.term)
     }
 
     /// The time by which keys expire.
@@ -343,7 +324,7 @@ impl Peer {
 
     /// The node of the leader that this Peer knows.
     pub fn leader_store(&self) -> Option<StoreId> {
-        Some(self.raw.raft.leader_id)
+        Some(self.raft.leader_id)
             .filter(|&leader| leader != 0)
             .map(store_of)
     }
@@ -355,7 +336,7 @@ impl Peer {
 
     /// Stages the write that makes the log durable at a clean shutdown. Only the log writer may use the Peer afterwards.
     pub fn close(&mut self) {
-        self.raw.mut_store().close();
+        self.raft.storage_mut().close();
     }
 
     /// Refuses everything from now on, and fails all waiting proposals and reads.
@@ -383,7 +364,7 @@ impl Peer {
         self.election.disk_us = self.disks.own_us;
         let waits_for_disk = self.must_delay_campaign();
         if !waits_for_disk {
-            self.raw.tick();
+            self.raft.tick();
         }
         self.observe(now);
         self.tick_gap();
@@ -398,7 +379,7 @@ impl Peer {
         self.tick_throttle(now);
         if self.is_stalled() {
             // Send nothing. A leader then reaches no follower and steps down, and a candidate asks for no votes.
-            self.raw.raft.msgs.clear();
+            self.raft.drop_messages(|_| true);
         } else if !self.may_campaign() {
             self.withhold_candidacy();
         } else if !waits_for_disk {
@@ -408,184 +389,20 @@ impl Peer {
         self.retry_reads();
         self.tick_parked(now);
         self.promote_learner(now);
-        self.tick_priority(now);
-        self.tick_disk(now);
+        self.tick_leadership(now);
         self.tick_consistency(now);
         self.tick_level(now);
         self.tick_memory_only(now);
         self.publish_lease(now);
     }
 
-    /// Takes a message from another node. A `MsgSnapshot` comes with the file that was received before it.
-    pub fn step(
-        &mut self,
-        mut message: RaftMessage,
-        file: Option<ReceivedSnapshot>,
-        now: Now,
-    ) -> StepResult {
-        if message.region_id != self.config.region.get() {
-            return StepResult::Ignored("for another Region");
-        }
-        if message.to_peer.as_ref().map(|peer| peer.id) != Some(self.config.peer.get()) {
-            return StepResult::Ignored("for another replica");
-        }
-        if self.is_of_other_replica(&message) {
-            return StepResult::Ignored("for or from a former replica");
-        }
-        if message.bootstrap.is_some() {
-            return self.step_bootstrap(message);
-        }
-        if !self.is_admitted() {
-            return StepResult::Ignored("while this node is still bootstrapping");
-        }
-        if let Some(why) = self.check_identity(&message) {
-            return StepResult::Ignored(why);
-        }
-        if let (None, Some(end)) = (&message.message, message.log_end) {
-            return self.step_log_end(&message, end, now);
-        }
-        let Some(inner) = message.message.take() else {
-            return StepResult::Ignored("without content");
-        };
-        let Ok(mut inner) = raft::eraftpb::Message::try_from(inner) else {
-            return StepResult::Ignored("of an unknown kind");
-        };
-        let (from, term, kind) = (inner.from, inner.term, inner.get_msg_type());
-        let (sender, commit) = (PeerId(from), inner.commit);
-        // An observer's silences say nothing about the network. A silence that has led to an election was an outage.
-        let silent_ticks = match self.observes() || self.raw.raft.leader_id != from {
-            true => 0,
-            false => self.raw.raft.election_elapsed,
-        };
-        if raft::raw_node::is_local_msg(kind) {
-            return StepResult::Ignored("of a local kind");
-        }
-        let conf_ver = message.epoch.map_or(0, |epoch| epoch.conf_ver);
-        if !self.may_hear(sender, conf_ver) {
-            return StepResult::Ignored("from a node that is not a member");
-        }
-        // A Peer that cannot persist has nothing to acknowledge, and entries would pile up in its memory.
-        if self.is_stalled()
-            && !matches!(kind, MessageType::MsgHeartbeat | MessageType::MsgSnapshot)
-        {
-            return StepResult::Ignored("while the disk is full, hangs or receives a snapshot");
-        }
-        if !self.knows_members() && asks_for_a_vote(kind) {
-            return StepResult::Ignored("that asks for a vote, before this node knows the members");
-        }
-        if !self.may_vote(&inner, now) {
-            return StepResult::Ignored("that asks for a vote too soon after a restart");
-        }
-        if let Some(why) = self.check_witnesses(kind, &message, now) {
-            return StepResult::Ignored(why);
-        }
-        if let Some(why) = self.check_gap(&mut inner, message.log_end.as_ref()) {
-            return StepResult::Ignored(why);
-        }
-        if kind == MessageType::MsgTransferLeader {
-            if self.is_witness(from) {
-                return StepResult::Ignored(
-                    "that would transfer leadership to a node without keys",
-                );
-            }
-            self.suspend_lease();
-        }
-        if kind == MessageType::MsgSnapshot {
-            let Some(file) = file else {
-                return StepResult::Ignored("with a snapshot whose file is missing");
-            };
-            match self.accept_snapshot(inner, file) {
-                Some(accepted) => inner = accepted,
-                None => {
-                    return StepResult::Ignored(
-                        "with a snapshot that the leader has not confirmed yet",
-                    );
-                }
-            }
-        }
-        self.on_snapshot_arrival(&inner, message.arrival, now);
-        self.on_live_members(&inner, &message);
-        if kind == MessageType::MsgAppend {
-            self.limit_unapplied(&mut inner, now);
-        } else if kind == MessageType::MsgAppendResponse {
-            self.note_acknowledgement(&inner, message.accepts_batches);
-            if message.is_witness {
-                self.on_acknowledgement_of_witness(&inner);
-            }
-        } else if kind == MessageType::MsgHeartbeatResponse {
-            self.on_member_report(&inner, &message);
-        }
-        if self.step_raft(inner).is_err() {
-            return StepResult::Ignored("refused by Raft");
-        }
-        self.observe(now);
-        self.on_identity(from, term, self.leads(from, term, kind), message.identity);
-        let echo_ns = self.own_echo_ns(message.probe_echo_ns, term);
-        self.note_clocks(sender, &message, echo_ns, now);
-        self.want_synced(LogIndex(message.sync_wanted_index));
-        if self.leads(from, term, kind) {
-            self.note_probe(from, term, message.probe_ns);
-            self.on_majority_synced(message.synced_index);
-            self.on_gap_report(message.gap);
-            self.election
-                .on_leader_message(silent_ticks, message.round_trip_us);
-            if kind == MessageType::MsgHeartbeat || message.all_matched_index > 0 {
-                self.all_matched = LogIndex(message.all_matched_index);
-            }
-            if kind == MessageType::MsgHeartbeat {
-                self.memory_only.contacts.clear();
-                self.on_catch_ups(&message.catch_ups, now);
-                self.step_pending_snapshot(now);
-            }
-        }
-        if self.own_echo_ns(message.probe_echo_ns, term) > 0 {
-            self.echoes.record(sender, message.probe_echo_ns);
-            self.synced.record(sender, message.synced_index);
-            self.note_answer(from, message.is_stopping);
-            if kind == MessageType::MsgHeartbeatResponse {
-                self.on_voter_gap(sender, message.gap, commit);
-                self.end_probing(from);
-                self.note_heartbeat_answer(from, commit, message.gap.is_some());
-                self.election.on_answer(
-                    &self.config,
-                    sender,
-                    message.probe_echo_ns,
-                    now.monotonic_ns,
-                );
-                self.priorities.record(sender, message.leader_priority);
-                self.levels.record(sender, message.executes_level);
-                self.apply_lag.record(sender, message.apply_lag_ms);
-                self.notices.record(sender, message.has_listeners);
-                self.disks
-                    .record(sender, message.persist_us, message.disk_low);
-                self.consistency
-                    .record(sender, message.checked_index, message.checked_digest);
-            }
-            self.publish_lease(now);
-        }
-        StepResult::Stepped
-    }
-
-    /// Asks a voter to take over. A follower passes the request on to its leader. The lease ends for the rest of this term, because the
-    /// target may be told to campaign at any later moment, and voters will follow it.
-    pub fn transfer_leader(&mut self, to: PeerId, now: Now) {
-        if self.is_leader() && (to == self.config.peer || self.is_witness(to.get())) {
-            return;
-        }
-        self.suspend_lease();
-        self.raw.transfer_leader(to.get());
-        self.observe(now);
-    }
-
-    /// Asks the Peer on node `to` to take over. Unknown nodes are ignored.
-    pub fn transfer_leader_to(&mut self, to: StoreId, now: Now) {
-        self.transfer_leader(PeerId(peer_of(to)), now);
-    }
-
     /// Reports that the last message to `store` could not be delivered.
     pub fn report_unreachable(&mut self, store: StoreId) {
-        self.raw.report_unreachable(peer_of(store));
-        self.live_members.on_unreachable(store);
+        self.raft.report_unreachable(peer_of(store));
+        // The node may restart, with an empty list.
+        if let Some(follower) = self.followers.get_mut(peer_of(store)) {
+            follower.live_members_digest = None;
+        }
         self.await_answer_of(peer_of(store));
         if let Some(lagging) = self.catch_ups.get_mut(&store) {
             lagging.is_lost = true;
@@ -596,7 +413,7 @@ impl Peer {
     pub fn report_gone(&mut self, store: StoreId) {
         self.remove_from_live_members(store);
         if self.leader_store() == Some(store) && !self.is_leader() {
-            let silent_ticks = self.raw.raft.election_elapsed;
+            let silent_ticks = self.raft.election_elapsed;
             self.election.on_gone(store, silent_ticks);
         }
     }
@@ -604,7 +421,7 @@ impl Peer {
     /// Campaigns before Raft would, in the cases that [`crate::election`] lists.
     fn campaign_if_due(&mut self, now: Now) {
         self.election.tick(&self.config);
-        let raft = &self.raw.raft;
+        let raft = &self.raft;
         if raft.state == StateRole::Leader || !raft.promotable() || !self.election.has_reason() {
             return;
         }
@@ -617,7 +434,7 @@ impl Peer {
             return;
         }
         self.election.on_attempt();
-        if let Err(error) = self.raw.campaign() {
+        if let Err(error) = self.raft.campaign() {
             tracing::debug!("cannot start an election: {error}");
         }
         self.observe(now);
@@ -638,7 +455,7 @@ impl Peer {
             self.applied
         );
         assert!(
-            index.get() <= self.raw.raft.raft_log.committed,
+            index.get() <= self.raft.raft_log.committed,
             "applied {index} is not committed"
         );
         if index == self.applied {
@@ -649,8 +466,8 @@ impl Peer {
         self.levels.on_applied(level);
         self.has_slots = has_slots;
         self.time.observe(now_ms, now);
-        self.raw.advance_apply_to(index.get());
-        self.raw.mut_store().set_applied(index);
+        self.raft.advance_apply_to(index.get());
+        self.raft.storage_mut().set_applied(index);
         self.release_reads();
         self.release_answers();
         self.follow_hold(now);
@@ -659,7 +476,7 @@ impl Peer {
 
     /// Notices a change of role, term or leader. It must follow every call into Raft.
     pub(crate) fn observe(&mut self, now: Now) {
-        let raft = &self.raw.raft;
+        let raft = &self.raft;
         let seen = SeenLeadership {
             role: raft.state,
             term: raft.term,
@@ -677,65 +494,46 @@ impl Peer {
             self.live_members.on_silence();
         }
         self.draw_election_timeout();
+        let led = before.role == StateRole::Leader;
+        let leads_anew = seen.role == StateRole::Leader && !(led && before.term == seen.term);
+        if led && seen.role != StateRole::Leader {
+            self.on_step_down(now);
+        }
         if seen.leader != 0 && (seen.leader, seen.term) != (before.leader, before.term) {
             self.election.on_leader();
+            (self.leadership).on_leader(!self.is_leader(), now.monotonic_ns);
         }
-        let led = before.role == StateRole::Leader && before.term == seen.term;
-        if seen.role == StateRole::Leader && !led {
-            // Raft has just appended the empty entry that opens the term, and nothing else yet.
-            self.lead_memory_only(now);
-            self.term_start = Some(LogIndex(self.raw.raft.raft_log.last_index()));
-            self.echoes = Echoes::default();
-            self.transfer_in_term = false;
-            self.lead_since_ns = now.monotonic_ns;
-            self.lease.set(0);
-            self.election.on_lead();
-            self.heartbeats = Heartbeats::default();
-            self.priorities.on_lead();
-            self.consistency.on_lead();
-            self.synced.on_lead();
-            self.lost_tail.on_lead(seen.term);
-            self.levels.on_lead();
-            self.apply_lag.on_lead();
-            self.live_members.on_lead(self.config.store);
-            self.inherit_catch_ups(now);
-        } else if seen.role != StateRole::Leader && before.role == StateRole::Leader {
-            self.term_start = None;
-            self.lease.set(0);
-            if seen.leader == 0 {
-                self.election.on_step_down();
-            }
-            self.await_stale_proposals(now);
+        if leads_anew {
+            self.on_lead(now);
         }
-        self.batching = Batching::default();
+        self.flow.on_leader_change();
         self.reads.on_leader_change();
     }
 
-    /// A restarted voter may have promised loyalty to a leader that it no longer knows. So it refuses all votes until such a promise has
-    /// certainly expired. Votes for a leader transfer are allowed, because the leader itself has ended the promise.
-    fn may_vote(&self, message: &raft::eraftpb::Message, now: Now) -> bool {
-        !asks_for_a_vote(message.get_msg_type())
-            || now.monotonic_ns >= self.votes_refused_until_ns
-            || &message.context[..] == CAMPAIGN_TRANSFER
+    /// Called when this Peer has become the leader. Raft has just appended the empty entry that opens the term, and nothing else yet.
+    fn on_lead(&mut self, now: Now) {
+        self.followers = Followers::default();
+        self.lead_memory_only(now);
+        self.term_start = Some(LogIndex(self.raft.raft_log.last_index()));
+        self.lead_since_ns = now.monotonic_ns;
+        self.lease.set(0);
+        self.heartbeats = Heartbeats::default();
+        self.consistency.on_lead();
+        self.lost_tail.on_lead(self.raft.term);
+        self.levels.on_lead();
+        self.live_members.on_lead(self.config.store);
+        self.inherit_catch_ups(now);
     }
 
-    /// The stamp that a message echoes, if this Peer leads in the message's term; otherwise 0.
-    fn own_echo_ns(&self, probe_echo_ns: u64, term: u64) -> u64 {
-        match self.is_leader() && term == self.raw.raft.term {
-            true => probe_echo_ns,
-            false => 0,
+    fn on_step_down(&mut self, now: Now) {
+        self.followers = Followers::default();
+        self.term_start = None;
+        self.lease.set(0);
+        if self.leader_store().is_none() {
+            self.election.on_step_down();
         }
-    }
-
-    /// Whether such a message came from the leader of the present term.
-    fn leads(&self, from: u64, term: u64, kind: MessageType) -> bool {
-        let of_leaders = [
-            MessageType::MsgAppend,
-            MessageType::MsgHeartbeat,
-            MessageType::MsgSnapshot,
-        ];
-        let raft = &self.raw.raft;
-        of_leaders.contains(&kind) && term == raft.term && from == raft.leader_id
+        self.on_leadership_end(now);
+        self.await_stale_proposals(now);
     }
 
     fn note_probe(&mut self, from: u64, term: u64, probe_ns: u64) {
@@ -764,17 +562,10 @@ impl Peer {
         }
     }
 
-    fn suspend_lease(&mut self) {
-        if self.is_leader() {
-            self.transfer_in_term = true;
-            self.lease.set(0);
-        }
-    }
-
     /// Publishes the current state of the lease.
     pub(crate) fn publish_lease(&mut self, now: Now) {
         let until_ns = self.lease_end_ns(now);
-        match self.transfer_in_term || self.has_notified_ahead() {
+        match self.leadership.has_begun_transfer() || self.has_notified_ahead() {
             true => self.lease.set_suspended(until_ns),
             false => self.lease.set(until_ns),
         }
@@ -788,15 +579,10 @@ impl Peer {
         if self.is_alone() {
             return u64::MAX;
         }
-        let me = self.config.peer;
-        let incoming = self
-            .echoes
-            .quorum_ns(&self.roles.voters, me, now.monotonic_ns)
-            .unwrap_or(0);
-        let outgoing = self
-            .echoes
-            .quorum_ns(&self.roles.outgoing, me, now.monotonic_ns)
-            .unwrap_or(u64::MAX);
+        let me = self.config.peer.get();
+        let echo_ns = |voters| self.followers.quorum_echo_ns(voters, me, now.monotonic_ns);
+        let incoming = echo_ns(&self.roles.voters).unwrap_or(0);
+        let outgoing = echo_ns(&self.roles.outgoing).unwrap_or(u64::MAX);
         match incoming.min(outgoing) {
             0 => 0,
             heard_ns => heard_ns + self.config.lease_ns(),
@@ -805,9 +591,9 @@ impl Peer {
 
     /// Sets the election timeout of the present term and attempt. It replaces the one that Raft draws whenever it resets.
     fn draw_election_timeout(&mut self) {
-        let (term, elections) = (self.raw.raft.term, self.elections);
+        let (term, elections) = (self.raft.term, self.elections);
         let ticks = self.election.timeout_ticks(&self.config, term, elections);
-        self.raw.raft.set_randomized_election_timeout(ticks);
+        self.raft.set_election_timeout(ticks);
     }
 }
 

@@ -51,7 +51,7 @@ pub(crate) struct Unpersisted {
     /// The disk has refused a write that Raft waits for.
     lacks_room: bool,
     /// Raft goes on during the commits of the log writer.
-    pub(super) is_disk_slow: bool,
+    pub(crate) is_disk_slow: bool,
 }
 
 impl Unpersisted {
@@ -114,7 +114,7 @@ impl Unpersisted {
 impl Peer {
     /// Hands the staged changes to the log writer.
     pub(crate) fn take_log_write(&mut self) -> Option<LogWrite> {
-        let write = self.raw.mut_store().take_write()?;
+        let write = self.raft.storage_mut().take_write()?;
         let unpersisted = &mut self.unpersisted;
         match (&mut unpersisted.in_flight, unpersisted.staged.take()) {
             (Some(refused), Some(staged)) => refused.extend(staged),
@@ -143,13 +143,13 @@ impl Peer {
             }
             return true;
         };
-        self.raw.mut_store().on_written();
+        self.raft.storage_mut().on_written();
         self.unpersisted.is_disk_slow = is_disk_slow;
-        if self.raw.snap().is_none() {
+        if self.raft.snap().is_none() {
             self.unpersisted.note_room(true);
         }
         let waiters = self.unpersisted.in_flight.take().unwrap_or_default();
-        self.raw.on_persist_ready(waiters.ready);
+        self.raft.on_persist_ready(waiters.ready);
         let written = self.written_last();
         let newest_first = self.pending.iter_mut().rev();
         for pending in newest_first.skip_while(|it| it.index > written) {

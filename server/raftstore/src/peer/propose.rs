@@ -19,9 +19,9 @@ use storage::shard::commit::step_of;
 use storage::shard::must_be_synced;
 
 use crate::apply::Callback;
-use crate::config::MAX_ENTRY_BYTES;
 use crate::election::disk::DiskRoom;
 use crate::error::{Error, Result};
+use crate::flow_control::MAX_ENTRY_BYTES;
 use crate::peer::parked::is_removal;
 use crate::peer::timeline::Timeline;
 use crate::peer::{Peer, UncommittedEntry, mix};
@@ -102,17 +102,6 @@ pub enum Upkeep {
     MemoryOnly(bool),
 }
 
-/// With this many uncommitted entries, proposals wait to share the next entry. Two are enough: one makes its round trip while the
-/// other gathers. An entry counts until it is both committed and in this leader's own log.
-const MAX_GROUPS_IN_FLIGHT: u64 = 2;
-
-/// The limit while the log writer works in the background. All entries that arrive during one write share the next one, so a proposal that
-/// waits here would miss that write.
-const MAX_GROUPS_ON_SLOW_DISK: u64 = 16;
-
-/// Once this many bytes are pending, they are proposed without waiting for a commit.
-const GROUP_BYTES: usize = 64 << 10;
-
 /// Proposals that wait for a commit of an entry in flight, for the throttle, or for a backup's [cut](super::cut).
 #[derive(Default)]
 pub(crate) struct PendingProposals {
@@ -121,6 +110,15 @@ pub(crate) struct PendingProposals {
 }
 
 impl PendingProposals {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.proposals.is_empty()
+    }
+
+    /// The size of all their commands.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// The size of each proposal's commands, in order.
     pub(crate) fn sizes(&self) -> impl ExactSizeIterator<Item = usize> + DoubleEndedIterator {
         self.proposals.iter().map(|it| it.request.commands.len())
@@ -158,7 +156,7 @@ struct Coalesced {
 
 impl Peer {
     /// Proposes all waiting requests, in as few entries as `MAX_ENTRY_BYTES` allows. That happens at once, or in
-    /// [`Peer::handle_raft_ready`] after an entry in flight is committed. Each proposal is checked then, and may be refused by itself.
+    /// [`Peer::handle_raft_ready`] when flow control releases them. Each proposal is checked then, and may be refused by itself.
     pub fn propose_raft_command(&mut self, mut proposals: Vec<Proposal>, now: Now) {
         self.answer_cuts(&mut proposals, now);
         if self.is_throttling() && !self.stops.are_any(now.monotonic_ns) {
@@ -181,23 +179,7 @@ impl Peer {
 
     /// Proposes the pending requests, unless they should wait for more.
     pub(crate) fn propose_pending(&mut self, now: Now) {
-        if self.pending_proposals.proposals.is_empty() || self.stops.are_any(now.monotonic_ns) {
-            return;
-        }
-        let log = &self.raw.raft.raft_log;
-        let in_flight = log.last_index() - log.committed.min(log.persisted);
-        let limit = match self.unpersisted.is_disk_slow {
-            true => MAX_GROUPS_ON_SLOW_DISK,
-            false => MAX_GROUPS_IN_FLIGHT,
-        };
-        if self.is_leader()
-            && !self.is_stalled()
-            && in_flight >= limit
-            && self.pending_proposals.bytes < GROUP_BYTES
-        {
-            return;
-        }
-        let released = self.released_by_throttle(now);
+        let released = self.release_proposals(now);
         if released > 0 {
             let proposals = self.pending_proposals.take_first(released);
             self.propose_now(proposals, now);
@@ -216,7 +198,7 @@ impl Peer {
         }
         self.propose_entry(coalesced, None, now);
         self.parked
-            .note_proposed(LogIndex(self.raw.raft.raft_log.last_index()));
+            .note_proposed(LogIndex(self.raft.raft_log.last_index()));
     }
 
     /// Adds a proposal to the next entry, unless it meets a hold. The blocked clients and the parked proposals that wait for it follow.
@@ -322,22 +304,22 @@ impl Peer {
                 return None;
             }
         }
-        let before = self.raw.raft.raft_log.last_index();
+        let before = self.raft.raft_log.last_index();
         self.propose_entry(Coalesced::default(), Some(work), now);
-        let last = self.raw.raft.raft_log.last_index();
+        let last = self.raft.raft_log.last_index();
         (last > before).then_some(LogIndex(last))
     }
 
     /// Appends a Reset, whatever room the disks have: no other entry may come before it.
     pub(crate) fn propose_reset(&mut self, now: Now) {
-        let index = LogIndex(self.raw.raft.raft_log.last_index()).next();
+        let index = LogIndex(self.raft.raft_log.last_index()).next();
         let reset = RaftCmdRequest {
             header: Some(self.stamp(index, now)),
             resets: true,
             ..self.kept_by_reset()
         };
         let proposed = self
-            .raw
+            .raft
             .propose(RESET_CONTEXT.to_vec(), reset.encode_to_vec());
         proposed.expect("a new leader accepts its first proposal");
     }
@@ -361,7 +343,7 @@ impl Peer {
         if header.epoch.is_some_and(|made_for| !is_of(made_for, epoch)) {
             return Err(Error::EpochNotMatch);
         }
-        if header.term != 0 && header.term != self.raw.raft.term {
+        if header.term != 0 && header.term != self.raft.term {
             return Err(Error::NotLeader { leader: None });
         }
         // Deletions are still allowed when room is low. `client::gates` refuses the other writes.
@@ -390,7 +372,7 @@ impl Peer {
             None if coalesced.requests.is_empty() => return,
             None => {}
         }
-        let index = LogIndex(self.raw.raft.raft_log.last_index()).next();
+        let index = LogIndex(self.raft.raft_log.last_index()).next();
         let takes_long = coalesced.requests.iter().any(|request| request.takes_long);
         // A witness executes these too, so they never become stubs.
         let is_for_witnesses = data.memory_only.is_some()
@@ -430,9 +412,11 @@ impl Peer {
             );
             data.encode_raw(&mut encoded);
             self.announce_large(index, encoded.len());
-            let proposed = self.raw.propose(context, encoded);
+            let proposed = self.raft.propose(context, encoded);
             proposed.map_err(|_| Error::ProposalDropped)
         };
+        // An append with several full entries would make each follower copy it into ever larger buffers.
+        self.send_new_entries(now);
         if let Err(error) = outcome {
             for callback in coalesced.callbacks {
                 callback(Err(error.clone()));
@@ -440,7 +424,7 @@ impl Peer {
             return;
         }
         assert_eq!(
-            self.raw.raft.raft_log.last_index(),
+            self.raft.raft_log.last_index(),
             index.get(),
             "Raft accepted a proposal without appending it"
         );
@@ -465,11 +449,11 @@ impl Peer {
                 replica_id: self.config.replica_id,
             }),
             epoch: self.region().epoch,
-            term: self.raw.raft.term,
+            term: self.raft.term,
             now_ms: self.time.at(now),
             ahead_ms: self.time.skew_ms(),
-            seed: mix(mix(self.config.seed ^ index.get()) ^ self.raw.raft.term),
-            has_other_members: self.raw.raft.prs().iter().len() > 1,
+            seed: mix(mix(self.config.seed ^ index.get()) ^ self.raft.term),
+            has_other_members: self.raft.prs().iter().len() > 1,
             ..self.config.limits.header()
         }
     }

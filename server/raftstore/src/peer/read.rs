@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use raft::{ReadState, StateRole};
+use raft::ReadState;
 use storage::ids::{LogIndex, Term};
 
 use crate::apply::ReadCallback;
@@ -112,13 +112,11 @@ impl Peer {
         self.release_reads();
     }
 
-    /// Commits the awaited entries that have arrived. An entry with the same index and term is the same entry, as are all before it.
+    /// Commits the awaited entries that have arrived.
     fn commit_awaited(&mut self) {
-        let raft = &mut self.raw.raft;
+        let raft = &mut self.raft;
         self.reads.committed.retain(|(index, term)| {
-            if raft.state == StateRole::Follower {
-                raft.raft_log.maybe_commit(index.get(), term.get());
-            }
+            raft.commit_if_present(index.get(), term.get());
             raft.raft_log.committed < index.get()
         });
     }
@@ -129,7 +127,7 @@ impl Peer {
         if self.reads.is_empty() {
             return;
         }
-        self.batching.on_read(self.last_tick_ns);
+        self.flow.on_read(self.last_tick_ns);
         self.commit_awaited();
         if self.is_stalled() && !self.is_leader() {
             // It can neither ask the leader, nor apply further entries.
@@ -140,7 +138,7 @@ impl Peer {
             let committed = LogIndex(if self.storage().lacks_keys() {
                 0
             } else {
-                self.raw.raft.raft_log.committed
+                self.raft.raft_log.committed
             });
             let leaderless = Error::NotLeader { leader: None };
             return self.reads.fail_beyond(committed, &leaderless);
@@ -153,7 +151,7 @@ impl Peer {
         if self.reads.waiting.is_empty() && !is_overdue {
             return;
         }
-        if self.is_leader() && !self.raw.raft.commit_to_current_term() {
+        if self.is_leader() && !self.raft.commit_to_current_term() {
             // Raft drops the request until the first entry of the term is committed; `tick` comes back to it.
             return;
         }
@@ -167,7 +165,7 @@ impl Peer {
         });
         let mut context = self.config.peer.get().to_be_bytes().to_vec();
         context.extend(id.to_be_bytes());
-        self.raw.read_index(context);
+        self.raft.read_index(context);
     }
 
     pub(crate) fn retry_reads(&mut self) {

@@ -45,9 +45,10 @@ impl Peer {
         self.answer_foreign_nodes(out);
         self.transfers.stop_useless(out);
         self.propose_pending(now);
+        self.send_new_entries(now);
         let Some(mut ready) = self.next_ready(now) else {
             self.send_due_batches(now, out);
-            while let Some(task) = self.raw.mut_store().take_disk_task() {
+            while let Some(task) = self.raft.storage_mut().take_disk_task() {
                 out.start(task);
             }
             return Ok(false);
@@ -55,7 +56,7 @@ impl Peer {
         if let Some(first) = ready.entries().first() {
             self.synced.on_append(LogIndex(first.index));
         }
-        let saved = match self.raw.mut_store().save_ready_state(&ready)? {
+        let saved = match self.raft.storage_mut().save_ready_state(&ready)? {
             SaveProgress::Saved(saved) => saved,
             SaveProgress::Installing(step) => {
                 self.continue_installation(ready, step, out);
@@ -66,9 +67,9 @@ impl Peer {
         self.notify_of_commit(&committed, now);
         let messages = self.unpersisted.add(&mut ready, saved);
         let number = ready.number();
-        self.raw.advance_append_async(ready);
+        self.raft.advance_append_async(ready);
         if self.unpersisted.is_empty() {
-            self.raw.on_persist_ready(number);
+            self.raft.on_persist_ready(number);
         }
         if let Some(index) = saved.snapshot {
             self.on_installed(index, now);
@@ -82,7 +83,7 @@ impl Peer {
 
     /// Whether this Peer follows, more entries are arriving, and no client of its node waits for it to execute them.
     pub(crate) fn may_execute_later(&self) -> bool {
-        let raft = &self.raw.raft;
+        let raft = &self.raft;
         raft.state == StateRole::Follower
             && !raft.raft_log.unstable_entries().is_empty()
             && self.reads.is_empty()
@@ -91,11 +92,11 @@ impl Peer {
 
     fn next_ready(&mut self, now: Now) -> Option<Ready> {
         if self.is_stalled() {
-            self.raw.raft.msgs.clear();
+            self.raft.drop_messages(|_| true);
         }
-        match self.raw.snap() {
+        match self.raft.snap() {
             Some(_) => self.ready_with_snapshot(now),
-            None => self.raw.has_ready().then(|| self.raw.ready()),
+            None => self.raft.has_ready().then(|| self.raft.ready()),
         }
     }
 

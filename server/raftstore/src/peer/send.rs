@@ -49,15 +49,15 @@ impl Peer {
 
     /// Sends the appends that have waited long enough.
     pub(super) fn send_due_batches(&mut self, now: Now, out: &mut dyn Outbox) {
-        while let Some(batch) = self.batching.take_due(now) {
+        while let Some(batch) = self.take_due_batch(now) {
             self.send(batch, None, now, out);
         }
     }
 
     fn beat(&self) -> Beat {
-        let measured_us = self.election.round_trip_us(self.voters());
+        let measured_us = self.longest_round_trip_us();
         Beat {
-            round_trip_us: measured_us.max(self.large.round_trip_us()),
+            round_trip_us: measured_us.max(self.announced_round_trip_us()),
             majority_synced: self.majority_synced(),
             all_matched: self.least_matched(),
         }
@@ -85,7 +85,7 @@ impl Peer {
             self.synced_stamps(message.get_msg_type(), beat.majority_synced);
         let (gap, log_end) = self.gap_stamps(&message);
         self.on_answer_sent(&message);
-        let (live_members, live_members_digest) = self.live_members.sent_with(&message);
+        let (live_members, live_members_digest) = self.live_members_to_send(&message);
         let empty = match RESPONSES.contains(&message.get_msg_type()) {
             true => self.envelope_of_response(peer_of(to_store)),
             false => self.envelope(peer_of(to_store)),
@@ -122,6 +122,11 @@ impl Peer {
             log_end,
             live_members,
             live_members_digest,
+            window_bytes: (answers || acknowledges)
+                .then(|| self.requested_window(now))
+                .flatten(),
+            connectivity: self.leadership.connectivity.filter(|_| answers),
+            is_on_probation: answers && self.leadership.is_on_probation(now.monotonic_ns),
             is_stopping: self.live_members.is_stopping,
             ..empty
         };

@@ -4,10 +4,8 @@
 //! in its log. A background sync makes it durable, every second or on request. Voters report their synced index in their responses to the
 //! leader. The leader's heartbeats carry the index that a majority has synced, so every node can answer.
 
-use std::collections::BTreeMap;
-
 use raft::eraftpb::MessageType;
-use storage::ids::{LogIndex, PeerId};
+use storage::ids::LogIndex;
 
 use crate::peer::Peer;
 
@@ -18,8 +16,6 @@ pub(crate) struct Synced {
     own: LogIndex,
     /// The index that the running sync will make durable.
     pending: Option<LogIndex>,
-    /// The indexes that voters have reported to this leader. Their tails may differ from the leader's.
-    reported: BTreeMap<PeerId, LogIndex>,
     /// The index that a majority including the leader has synced, as the leader reported. It covers committed entries, which never change.
     majority: LogIndex,
     /// The greatest index that a client waits for.
@@ -44,20 +40,6 @@ impl Synced {
         self.own = last;
     }
 
-    pub(crate) fn record(&mut self, voter: PeerId, index: u64) {
-        self.reported.insert(voter, LogIndex(index));
-    }
-
-    pub(crate) fn on_lead(&mut self) {
-        self.reported.clear();
-    }
-
-    /// How much of the leader's log a voter has on disk. Its log matches the leader's up to `matched`.
-    pub(crate) fn of(&self, voter: PeerId, matched: LogIndex) -> LogIndex {
-        let reported = self.reported.get(&voter).copied();
-        reported.map_or(LogIndex(0), |reported| reported.min(matched))
-    }
-
     pub(crate) fn wanted(&self) -> LogIndex {
         self.wanted
     }
@@ -78,15 +60,26 @@ impl Peer {
     /// Notes the start of a sync of everything written so far.
     pub fn sync_begins(&mut self) {
         self.synced.pending = Some(self.written_last());
-        self.raw.mut_store().sync_begins();
+        self.raft.storage_mut().sync_begins();
     }
 
     /// Notes the end of the last sync.
     pub fn sync_ended(&mut self) {
-        self.raw.mut_store().sync_ended();
+        self.raft.storage_mut().sync_ended();
         if let Some(index) = self.synced.pending.take() {
             self.synced.own = self.synced.own.max(index);
         }
+    }
+
+    /// How much of this leader's log another member has on disk. Beyond its matched index, its entries may be different ones.
+    pub(crate) fn synced_by(&self, member: u64) -> LogIndex {
+        let reported = self
+            .followers
+            .get(member)
+            .map_or(LogIndex(0), |it| it.synced);
+        reported.min(LogIndex(
+            self.progress_of(member).map_or(0, |it| it.matched),
+        ))
     }
 
     /// The last index that a majority, including the leader, has synced.
@@ -94,11 +87,7 @@ impl Peer {
         if !self.is_leader() {
             return self.synced.majority;
         }
-        let synced = |id| {
-            let matched = LogIndex(self.progress_of(id)?.matched);
-            Some(self.synced.of(PeerId(id), matched))
-        };
-        let mut others: Vec<LogIndex> = self.other_voters().filter_map(synced).collect();
+        let mut others: Vec<LogIndex> = self.other_voters().map(|id| self.synced_by(id)).collect();
         others.sort_unstable();
         // This many other voters make a majority with the leader.
         let needed = self.voters().len() / 2;
@@ -107,7 +96,7 @@ impl Peer {
         });
         least
             .min(self.synced.own)
-            .min(LogIndex(self.raw.raft.raft_log.committed))
+            .min(LogIndex(self.raft.raft_log.committed))
     }
 
     /// The synced index and the wanted index that an outgoing message carries. In a heartbeat, the synced index is that of the `majority`.
@@ -130,12 +119,12 @@ impl Peer {
     }
 
     pub(crate) fn stored_last(&self) -> LogIndex {
-        self.raw.store().last_index()
+        self.raft.store().last_index()
     }
 
     /// The last entry that the engine has. Unlike [`Self::stored_last`], it excludes the entries that wait for the log writer.
     pub(crate) fn written_last(&self) -> LogIndex {
-        LogIndex(self.raw.raft.raft_log.persisted)
+        LogIndex(self.raft.raft_log.persisted)
     }
 }
 
@@ -162,16 +151,5 @@ mod tests {
         );
         synced.on_saved(LogIndex(7));
         assert_eq!(synced.own(), LogIndex(7));
-    }
-
-    #[test]
-    fn the_synced_index_of_a_voter_is_capped_by_its_match_index() {
-        let mut synced = Synced::default();
-        assert_eq!(synced.of(PeerId(2), LogIndex(8)), LogIndex(0));
-        synced.record(PeerId(2), 10);
-        assert_eq!(synced.of(PeerId(2), LogIndex(8)), LogIndex(8));
-        assert_eq!(synced.of(PeerId(2), LogIndex(20)), LogIndex(10));
-        synced.on_lead();
-        assert_eq!(synced.of(PeerId(2), LogIndex(8)), LogIndex(0));
     }
 }

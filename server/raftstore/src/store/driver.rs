@@ -9,6 +9,7 @@ use crossbeam_channel::{Receiver, Sender, bounded};
 use parking_lot::RwLock;
 use state_machine::Machine;
 use storage::ids::{RegionId, StoreId};
+use storage::level::FLOW_CONTROL;
 use storage::peer_storage::{DiskTask, InstallStep};
 use storage::proto::command::RaftMessage;
 use storage::snapshot::SnapshotSource;
@@ -18,10 +19,11 @@ use tracing::span::EnteredSpan;
 use crate::apply::ApplyTask;
 use crate::apply::executor::{DriverThread, Executor};
 use crate::apply::link::{ApplyMessage, ApplyReport, WorkerLink};
+use crate::peer::Peer;
 use crate::peer::compact::LogPin;
 use crate::peer::propose::{Proposal, Upkeep};
 use crate::peer::ready::Outbox;
-use crate::peer::{Peer, StepResult};
+use crate::peer::step::StepResult;
 use crate::store::StoreTransport;
 use crate::store::disk_watch::Volume;
 use crate::store::event_loop::EventLoop;
@@ -319,7 +321,7 @@ impl Driver {
                 StoreMessage::BarBootstrap(by, is_barred) => self.peer.bar_bootstrap(by, is_barred),
                 StoreMessage::SnapshotSent { to, ok } => self.peer.report_snapshot(to, ok),
                 StoreMessage::Worker(report) => self.on_report(report, now),
-                StoreMessage::Disk(result) => (self.peer.on_disk_task(result))
+                StoreMessage::Disk(result) => (self.peer.on_disk_task(result, now))
                     .unwrap_or_else(|error| self.host().fail("cannot read the Raft state", &error)),
                 StoreMessage::Transfer(to) => self.peer.transfer_leader_to(to, now),
                 StoreMessage::WantSynced(index) => self.peer.want_synced(index),
@@ -354,6 +356,10 @@ impl Driver {
         self.peer.note_listeners(self.machine.has_listeners());
         self.peer
             .note_arriving(self.output.transport.arrival(self.output.region));
+        if self.machine.has_level(FLOW_CONTROL) {
+            let transport = &self.output.transport;
+            self.peer.measure_links(|to| transport.link_health(to), now);
+        }
         self.peer.tick(now);
         self.publish_room();
     }

@@ -11,14 +11,9 @@ use storage::snapshot::ReceivedSnapshot;
 
 use crate::apply::ReadCallback;
 use crate::apply::link::ApplyReport;
+use crate::flow_control::{MAX_WAITING_PROPOSAL_BYTES, MAX_WAITING_RAFT_MESSAGES};
 use crate::peer::propose::Proposal;
 use crate::queue::MpscQueue;
-
-/// The most messages from other nodes that may wait. Further ones are dropped, and Raft sends them again.
-const MAX_WAITING_RAFT_MESSAGES: usize = 16 << 10;
-
-/// The most bytes of proposals that may wait. Further ones are refused as `Busy`, and the connection holds them.
-const MAX_WAITING_PROPOSAL_BYTES: usize = 256 << 20;
 
 /// Why the event loop is woken.
 pub(crate) enum WakeReason {

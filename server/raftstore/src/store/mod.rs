@@ -18,6 +18,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
+use os::link_health::LinkHealth;
 use state_machine::Machine;
 use storage::engine::Engine;
 use storage::engine::reserve::Reserve;
@@ -54,6 +55,10 @@ pub trait StoreTransport: Send + Sync + 'static {
     fn stop_snapshot(&self, region: RegionId, to: StoreId);
     /// The Region's snapshot that is on its way to this node.
     fn arrival(&self, region: RegionId) -> Option<SnapshotArrival>;
+    /// The state of the link to another voter. The first call opens a connection that only nodes of [`FLOW_CONTROL`] accept.
+    ///
+    /// [`FLOW_CONTROL`]: storage::level::FLOW_CONTROL
+    fn link_health(&self, to: StoreId) -> LinkHealth;
 }
 
 /// The running Raft core of this process.

@@ -152,13 +152,13 @@ impl Rest {
 impl Peer {
     /// Whether this leader's last tick sent Raft's own heartbeat. `None` if this Peer sends no heartbeats.
     pub(crate) fn has_just_sent_heartbeat(&self) -> Option<bool> {
-        (self.is_leader() && !self.is_only_member()).then(|| self.raw.raft.heartbeat_elapsed() == 0)
+        (self.is_leader() && !self.is_only_member()).then(|| self.raft.heartbeat_elapsed() == 0)
     }
 
     fn has_nothing_under_way(&self) -> bool {
         self.leader_store().is_some()
             && self.applied == self.storage().last_index()
-            && self.pending_proposals.sizes().len() == 0
+            && self.pending_proposals.is_empty()
             && self.parked.is_empty()
             && self.reads.is_empty()
             && self.catch_ups.is_empty()
@@ -169,7 +169,7 @@ impl Peer {
 
     /// The ticks before a leader's next heartbeat. On a follower: until a resting leader's heartbeat is overdue, long before any election.
     fn idle_ticks(&self) -> u32 {
-        let (raft, most) = (&self.raw.raft, self.config.rest_ticks());
+        let (raft, most) = (&self.raft, self.config.rest_ticks());
         if self.observes() {
             return most as u32;
         }

@@ -7,16 +7,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyper::StatusCode;
 use hyper::header::{CONNECTION, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use os::tls::{self, Tls};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{HttpContext, health};
+use super::{HttpContext, NEEDS_TLS, health, line};
 use crate::net::listener;
 
 /// A longer request gets status 431.
@@ -53,7 +56,7 @@ struct OpenConnection {
 }
 
 /// Serves the connections of `listener` until the runtime ends.
-pub(super) async fn accept(listener: TcpListener, node: HttpContext) {
+pub(super) async fn accept(listener: TcpListener, tls: Option<Arc<Tls>>, node: HttpContext) {
     let places = Arc::new(ConnectionSlots {
         connections: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
         pages: Semaphore::new(MAX_PAGES),
@@ -69,9 +72,24 @@ pub(super) async fn accept(listener: TcpListener, node: HttpContext) {
             }
         };
         let (idle, idle_since) = watch::channel(Some(Instant::now()));
-        let (places, node) = (Arc::clone(&places), node.clone());
+        let (places, node, tls) = (Arc::clone(&places), node.clone(), tls.clone());
         let task = tokio::spawn(async move {
-            serve(stream, from, &idle, &places, &node).await;
+            let connection = HttpConnection {
+                from,
+                idle: &idle,
+                places: &places,
+                node: &node,
+            };
+            tokio::select! {
+                // A request that has arrived comes before a time limit.
+                biased;
+                served = connection.serve(stream, tls.as_deref()) => {
+                    if let Err(error) = served {
+                        tracing::debug!(%from, %error, "an HTTP connection failed");
+                    }
+                }
+                () = overstays(idle.subscribe()) => {}
+            }
             drop(place);
         });
         open.push(OpenConnection { idle_since, task });
@@ -94,49 +112,65 @@ async fn make_room(open: &mut Vec<OpenConnection>) {
     }
 }
 
-async fn serve(
-    stream: TcpStream,
+/// What the requests of one connection share.
+#[derive(Clone, Copy)]
+struct HttpConnection<'c> {
     from: SocketAddr,
-    idle: &watch::Sender<IdleSince>,
-    places: &ConnectionSlots,
-    node: &HttpContext,
-) {
-    let service = service_fn(|request| async move {
-        let request = request.into_parts().0;
-        let _turn = match health::is_probe(request.uri.path()) {
-            true => None,
-            false => places.pages.acquire().await.ok(),
+    idle: &'c watch::Sender<IdleSince>,
+    places: &'c ConnectionSlots,
+    node: &'c HttpContext,
+}
+
+impl HttpConnection<'_> {
+    async fn serve(self, stream: TcpStream, tls: Option<&Tls>) -> anyhow::Result<()> {
+        let Some(tls) = tls else {
+            return self.serve_requests(stream, false).await;
         };
-        idle.send_replace(None);
-        let mut response = super::respond(&request, from, node).await?;
-        idle.send_replace(Some(Instant::now()));
-        if places.connections.available_permits() == 0 {
-            // A busy client is never idle, and must take turns too.
-            let close = HeaderValue::from_static("close");
-            response.headers_mut().insert(CONNECTION, close);
-        }
-        Ok::<_, JoinError>(response)
-    });
-    let connection = http1::Builder::new()
-        .max_buf_size(MAX_REQUEST_BYTES)
-        .max_headers(MAX_HEADERS)
-        // `overstays` limits the time.
-        .header_read_timeout(None)
-        // Simple probes send odd headers, close their side after the request, or compare the response as text.
-        .ignore_invalid_headers(true)
-        .half_close(true)
-        .title_case_headers(true)
-        .auto_date_header(false)
-        .serve_connection(TokioIo::new(stream), service);
-    tokio::select! {
-        // A request that has arrived comes before a time limit.
-        biased;
-        served = connection => {
-            if let Err(error) = served {
-                tracing::debug!(%from, %error, "an HTTP connection failed");
+        let mut first = [0];
+        stream.peek(&mut first).await?;
+        match first {
+            [tls::FIRST_BYTE] => {
+                self.serve_requests(tls.accept_https(stream).await?, false)
+                    .await
             }
+            _ => self.serve_requests(stream, true).await,
         }
-        () = overstays(idle.subscribe()) => {}
+    }
+
+    async fn serve_requests(
+        self,
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        only_probes: bool,
+    ) -> anyhow::Result<()> {
+        let service = service_fn(|request| async move {
+            let request = request.into_parts().0;
+            let _turn = match health::is_probe(request.uri.path()) {
+                true => None,
+                false if only_probes => return Ok(line(StatusCode::BAD_REQUEST, NEEDS_TLS)),
+                false => self.places.pages.acquire().await.ok(),
+            };
+            self.idle.send_replace(None);
+            let mut response = super::respond(&request, self.from, self.node).await?;
+            self.idle.send_replace(Some(Instant::now()));
+            if self.places.connections.available_permits() == 0 {
+                // A busy client is never idle, and must take turns too.
+                let close = HeaderValue::from_static("close");
+                response.headers_mut().insert(CONNECTION, close);
+            }
+            Ok::<_, JoinError>(response)
+        });
+        let connection = http1::Builder::new()
+            .max_buf_size(MAX_REQUEST_BYTES)
+            .max_headers(MAX_HEADERS)
+            // `overstays` limits the time.
+            .header_read_timeout(None)
+            // Simple probes send odd headers, close their side after the request, or compare the response as text.
+            .ignore_invalid_headers(true)
+            .half_close(true)
+            .title_case_headers(true)
+            .auto_date_header(false)
+            .serve_connection(TokioIo::new(stream), service);
+        Ok(connection.await?)
     }
 }
 

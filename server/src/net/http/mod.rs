@@ -5,6 +5,8 @@
 //! | `/metrics` | Prometheus | no |
 //! | `/healthz`, `/readyz`, `/leader` | load balancers (`health`) | no |
 //! | `/` and its files | people (`page`, `cluster`) | of a user (`login`) |
+//!
+//! With `metrics-tls`, the same port speaks HTTPS, and only the health checks answer without it.
 
 mod cluster;
 mod connections;
@@ -20,11 +22,14 @@ use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use node::services::Shared;
 use ops::admin;
+use os::tls::Tls;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinError;
 
 const ELSEWHERE: &str = "the status page is at /, the metrics are at /metrics, and the health checks are at /healthz, /readyz and /leader";
+
+const NEEDS_TLS: &str = "this port uses TLS (metrics-tls yes): use https://";
 
 const PLAIN_TEXT: &str = "text/plain; version=0.0.4";
 
@@ -47,20 +52,29 @@ pub(super) enum HttpContext {
 /// The listeners of `metrics-port`.
 pub(super) struct HttpServer {
     listeners: Vec<std::net::TcpListener>,
+    /// `None` without `metrics-tls`.
+    tls: Option<Arc<Tls>>,
 }
 
 impl HttpServer {
     /// Begins to keep counters, for the whole process.
-    pub(super) fn new(listeners: Vec<std::net::TcpListener>) -> anyhow::Result<Self> {
+    pub(super) fn new(
+        listeners: Vec<std::net::TcpListener>,
+        tls: Option<Arc<Tls>>,
+    ) -> anyhow::Result<Self> {
         admin::metrics::start_recording()?;
-        Ok(Self { listeners })
+        Ok(Self { listeners, tls })
     }
 
     /// Answers requests until the current runtime ends.
     pub(super) fn serve(&self, node: &HttpContext) -> std::io::Result<()> {
         for listener in &self.listeners {
             let listener = TcpListener::from_std(listener.try_clone()?)?;
-            tokio::spawn(connections::accept(listener, node.clone()));
+            tokio::spawn(connections::accept(
+                listener,
+                self.tls.clone(),
+                node.clone(),
+            ));
         }
         Ok(())
     }

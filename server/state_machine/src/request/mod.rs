@@ -122,6 +122,7 @@ impl<'r> RequestKind<'r> {
             cluster_identity: _,
             renames: _,
             users_version: _,
+            checks_users: _,
             changes_definitions: _,
         } = request;
         if let Some(waiting) = waiting {

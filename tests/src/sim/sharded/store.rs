@@ -9,6 +9,7 @@ use std::time::Duration;
 use node::route::RemoteRegion;
 use node::route::coordinator::Coordinator;
 use node::route::sender::NodeView;
+use os::link_health::LinkHealth;
 use raftstore::clock::Now;
 use raftstore::{ApplyReport, ApplyTask, Members, Proposal, RaftRouter};
 use state_machine::Machine;
@@ -267,7 +268,13 @@ impl Store {
     async fn drive(self: Rc<Self>) {
         let tick_ns = self.node().timing.tick_ms * 1_000_000;
         loop {
-            self.with_process(|process| process.round());
+            let links: Vec<_> = (self.scene.ids().into_iter())
+                .map(|to| (to, self.link_health(to)))
+                .collect();
+            self.with_process(|process| {
+                process.set_links(links.into_iter());
+                process.round();
+            });
             self.handle_output();
             self.begin_write();
             let late = Duration::from_nanos(self.scene.any(0..tick_ns * LATE_TICK_PERCENT / 100));
@@ -276,6 +283,14 @@ impl Store {
             // Inputs for other Regions arrive meanwhile, and share the disk write.
             self.scene.rest_ms(0..1).await;
         }
+    }
+
+    fn link_health(&self, to: StoreId) -> LinkHealth {
+        let process = self.scene.store(to).map_or(Some(LinkHealth::Down), |it| {
+            (it.process.paused_until_ns.get() > self.scene.tasks.time_ns())
+                .then_some(LinkHealth::Silent)
+        });
+        self.scene.network.borrow().health(self.id, to, process)
     }
 
     /// Carries out what the event loop has asked for.

@@ -58,7 +58,7 @@ fn good_files_serve_clients_and_links() {
     let material = Material::load(&settings)
         .expect("good files")
         .expect("some");
-    assert!(material.links.is_some() && !material.links_must);
+    assert!(material.links.is_some());
     let no_authority = TlsSettings {
         ca_cert_file: String::new(),
         auth_clients: AuthClients::No,

@@ -197,7 +197,7 @@ fn a_background_sync_does_not_cover_a_refused_write() {
 fn backups_that_fall_behind_keep_at_most_half_of_the_disk_for_all_regions() {
     let (mut node, logs) = (Node::new(Durability::Synced), storage::sum::Sum::default());
     for peer in &mut node.peers {
-        peer.raw.mut_store().share_limits(logs.share());
+        peer.raft.storage_mut().share_limits(logs.share());
         peer.log_pin = Some(crate::LogPin::default());
     }
     node.round([None, None, None]);
@@ -267,23 +267,23 @@ fn a_leader_survives_its_own_removal() {
             ..Default::default()
         };
         node.peers[0]
-            .raw
+            .raft
             .propose_conf_change(Vec::new(), change)
             .expect("proposed");
         node.round([]);
-        let applied = node.peers[0].raw.raft.raft_log.committed;
-        node.peers[0].raw.advance_apply_to(applied);
+        let applied = node.peers[0].raft.raft_log.committed;
+        node.peers[0].raft.advance_apply_to(applied);
     }
-    let raw = &mut node.peers[0].raw;
+    let raft = &mut node.peers[0].raft;
     let mut acknowledgement = Message {
         from: 2,
         to: 1,
-        term: raw.raft.term,
-        index: raw.raft.raft_log.last_index(),
+        term: raft.term,
+        index: raft.raft_log.last_index(),
         ..Default::default()
     };
     acknowledgement.set_msg_type(MessageType::MsgAppendResponse);
-    raw.step(acknowledgement).expect("taken");
+    raft.step(acknowledgement).expect("taken");
     assert_eq!(node.round([]).0, [1, 0, 0]);
     assert!(!node.peers[0].is_leader());
 }
@@ -326,7 +326,7 @@ impl Node {
                 sum(|it| it.expired.len()) + found,
             ]
         };
-        let entries = self.peers[0].raw.raft.raft_log.unstable_entries();
+        let entries = self.peers[0].raft.raft_log.unstable_entries();
         let counts = entries.iter().map(counts).collect();
         self.round([]);
         counts

@@ -28,7 +28,7 @@ const AFTER_READ_NS: u64 = 1_000_000_000;
 
 /// The leader's batches, and the follower's agreement.
 #[derive(Default)]
-pub(crate) struct Batching {
+pub(super) struct Batching {
     /// The voters whose acknowledgements have last arrived before the commit, newest first. With the leader they are a majority.
     fastest: VecDeque<u64>,
     followers: BTreeMap<u64, Follower>,
@@ -74,13 +74,12 @@ impl Follower {
 
 impl Batching {
     /// When the next batch must leave.
-    pub(crate) fn due_ns(&self) -> Option<u64> {
+    pub(super) fn due_ns(&self) -> Option<u64> {
         let waiting = self.followers.values().filter(|it| it.batch.is_some());
         waiting.map(|it| it.due_ns).min()
     }
 
-    /// Takes a batch that must leave now.
-    pub(crate) fn take_due(&mut self, now: Now) -> Option<Message> {
+    fn take_due(&mut self, now: Now) -> Option<Message> {
         let now_ns = now.monotonic_ns;
         self.followers.iter_mut().find_map(|(id, it)| {
             let is_due = now_ns >= it.due_ns || !it.agrees || self.fastest.contains(id);
@@ -89,7 +88,7 @@ impl Batching {
     }
 
     /// Notes that a read waits for this Peer.
-    pub(crate) fn on_read(&mut self, now_ns: u64) {
+    pub(super) fn on_read(&mut self, now_ns: u64) {
         self.has_readers_until_ns = now_ns + AFTER_READ_NS;
     }
 }
@@ -99,16 +98,21 @@ impl Peer {
     pub(crate) fn accepts_batches(&self, now: Now) -> bool {
         !self.waits_for_disk()
             && !self.notices.has_listeners
-            && now.monotonic_ns >= self.batching.has_readers_until_ns
+            && now.monotonic_ns >= self.flow.batching.has_readers_until_ns
     }
 
-    /// Notes a response to an append. Call it before Raft sees the response.
+    /// Takes a batch that must leave now.
+    pub(crate) fn take_due_batch(&mut self, now: Now) -> Option<Message> {
+        self.flow.batching.take_due(now)
+    }
+
+    /// Notes a response to an append of this leader's term. Call it before Raft sees the response.
     pub(crate) fn note_acknowledgement(&mut self, response: &Message, accepts_batches: bool) {
-        let (raft, from) = (&self.raw.raft, response.from);
-        if self.waits_for_disk() || response.term != raft.term || !self.voters().contains(&from) {
+        let (raft, from) = (&self.raft, response.from);
+        if self.waits_for_disk() || !self.voters().contains(&from) {
             return;
         }
-        let batching = &mut self.batching;
+        let batching = &mut self.flow.batching;
         batching.followers.entry(from).or_default().agrees = accepts_batches;
         if !response.reject && response.index > raft.raft_log.committed {
             batching.fastest.retain(|id| *id != from);
@@ -119,8 +123,8 @@ impl Peer {
 
     /// Takes an outgoing message, and returns those that leave now, in order.
     pub(crate) fn batch(&mut self, message: Message, now: Now) -> [Option<Message>; 2] {
-        let may_wait = !self.batching.followers.is_empty() && self.may_wait(&message);
-        let Some(follower) = self.batching.followers.get_mut(&message.to) else {
+        let may_wait = !self.flow.batching.followers.is_empty() && self.may_wait(&message);
+        let Some(follower) = self.flow.batching.followers.get_mut(&message.to) else {
             return [None, Some(message)];
         };
         let rest = match may_wait && follower.agrees {
@@ -135,11 +139,11 @@ impl Peer {
     }
 
     fn may_wait(&self, message: &Message) -> bool {
-        let fastest = &self.batching.fastest;
+        let fastest = &self.flow.batching.fastest;
         message.get_msg_type() == MessageType::MsgAppend
             && fastest.len() == self.voters().len() / 2
             && !fastest.contains(&message.to)
-            && self.raw.raft.lead_transferee.is_none()
+            && self.raft.lead_transferee.is_none()
             && self.progress_of(message.to).is_some_and(|it| it.state == ProgressState::Replicate)
             // An empty append announces a commit.
             && !message.entries.is_empty()

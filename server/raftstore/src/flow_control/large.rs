@@ -1,17 +1,21 @@
 //! Entries of many megabytes, which keep links and disks busy for seconds.
 //!
-//! During that time heartbeats wait behind the entry, so the followers answer none. This must not be mistaken for a failure. So before such
-//! an entry, the leader sends a heartbeat that reports a longer round trip. That raises the followers' election timeout
-//! ([`crate::election`]). The leader does not step down over silent followers until the entry is committed or its time is up. Leases do not
-//! get longer: they count from answered heartbeats.
+//! Heartbeats have their own connection, but they still share the network and the CPU with the entry. Below
+//! [`FLOW_CONTROL`](storage::level::FLOW_CONTROL) they wait behind it. This must not be mistaken for a failure. So before such an entry,
+//! the leader sends a heartbeat that reports a longer round trip. That raises the followers' election timeout ([`crate::election`]). The
+//! leader does not step down over silent followers until the entry is committed or its time is up. Leases do not get longer: they count
+//! from answered heartbeats.
+//!
+//! Any transfer of [`CONGESTED_BYTES`] may fill a slow link, which then drops packets. TCP repeats a lost heartbeat only after 200 ms. So
+//! during such a transfer, the leader waits a whole election timeout for its followers, as they do for it.
 //!
 //! The Regions of a node share links and disk, so they all wait for such an entry. Every node receives that heartbeat, and raises the
 //! timeout of all its Peers ([`SharedRoundTrip`]).
 
 use bytes::{BufMut, BytesMut};
 use prost::Message as _;
-use raft::eraftpb::{Entry, Message, MessageType};
-use storage::ids::{LogIndex, PeerId, Term};
+use raft::eraftpb::Entry;
+use storage::ids::{LogIndex, Term};
 use storage::peer_storage::{LARGE_ENTRY_BYTES, LargeEntry};
 use storage::proto::command::RaftCmdRequest;
 
@@ -27,9 +31,12 @@ pub(crate) const BYTES_PER_MS: u64 = 32 << 10;
 /// The longest time that is allowed for an entry of any size.
 const MAX_MS: u64 = 30_000;
 
+/// With this many bytes in flight to a voter, the link to it may be congested.
+const CONGESTED_BYTES: u64 = 1 << 20;
+
 /// The newest large entry of this leader.
 #[derive(Debug, Default)]
-pub(crate) struct InFlightLargeEntry {
+pub(super) struct InFlightLargeEntry {
     index: LogIndex,
     takes_ms: u64,
     /// The ticks that are left of its time.
@@ -48,7 +55,7 @@ impl InFlightLargeEntry {
     }
 
     /// The round trip that raises the followers' election timeout to the entry's time; 0 if there is no large entry.
-    pub(crate) fn round_trip_us(&self) -> u64 {
+    fn round_trip_us(&self) -> u64 {
         match self.ticks {
             0 => 0,
             _ => self.takes_ms * 1_000 / ROUND_TRIPS,
@@ -72,7 +79,9 @@ impl SharedRoundTrip {
             let reported_us = match peer.leader_store() {
                 // A Region without a majority must not slow the others' elections for good.
                 None => 0,
-                Some(_) if peer.is_leader() => peer.large.round_trip_us(),
+                Some(_) if peer.is_leader() => peer
+                    .announced_round_trip_us()
+                    .max(peer.congested_round_trip_us()),
                 Some(_) => peer.election.round_trip_us,
             };
             if reported_us >= self.round_trip_us || self.ticks == 0 {
@@ -88,23 +97,40 @@ impl Peer {
     /// Called before each tick: allows other nodes to be silent for [`ROUND_TRIPS`] times `round_trip_us`.
     pub(crate) fn extend_election_timeout(&mut self, round_trip_us: u64, now: Now) {
         self.election.shared_round_trip_us = round_trip_us;
-        let min_timeout_ns = round_trip_us * ROUND_TRIPS * 1_000;
-        if !self.is_leader() || min_timeout_ns <= self.config.loyalty_ns() {
+        if !self.is_leader() {
             return;
         }
-        for (&member, progress) in self.raw.raft.mut_prs().iter_mut() {
-            let heard_ns = self.echoes.newest_ns(PeerId(member));
-            progress.recent_active |=
-                heard_ns.is_some_and(|heard_ns| heard_ns + min_timeout_ns >= now.monotonic_ns);
+        let min_timeout_ns =
+            round_trip_us.max(self.congested_round_trip_us()) * ROUND_TRIPS * 1_000;
+        if min_timeout_ns <= self.config.loyalty_ns() {
+            return;
         }
+        for &voter in self.roles.voters.iter().chain(&self.roles.outgoing) {
+            let heard_ns = self.followers.echo_ns(voter);
+            if heard_ns.is_some_and(|heard_ns| heard_ns + min_timeout_ns >= now.monotonic_ns) {
+                self.raft.count_as_active(voter);
+            }
+        }
+    }
+
+    /// The round trip that this leader reports while a large entry is under way; otherwise 0.
+    pub(crate) fn announced_round_trip_us(&self) -> u64 {
+        self.flow.large.round_trip_us()
+    }
+
+    /// The round trip that stands for one election timeout while a link may be congested; otherwise 0.
+    fn congested_round_trip_us(&self) -> u64 {
+        let mut followers = self.other_voters().filter_map(|id| self.followers.get(id));
+        let is_congested = followers.any(|it| it.window.bytes() >= CONGESTED_BYTES);
+        u64::from(is_congested) * self.config.min_timeout_ns() / ROUND_TRIPS / 1_000
     }
 
     /// Called before an entry of size `bytes` is proposed at `index`.
     pub(crate) fn announce_large(&mut self, index: LogIndex, bytes: usize) {
         if bytes >= LARGE_ENTRY_BYTES && self.is_leader() && !self.is_alone() {
-            self.large = InFlightLargeEntry::new(index, bytes, &self.config);
+            self.flow.large = InFlightLargeEntry::new(index, bytes, &self.config);
             // The heartbeat leaves before the entry does.
-            self.raw.ping();
+            self.raft.ping();
         }
     }
 
@@ -120,7 +146,7 @@ impl Peer {
         buffer.put_bytes(0, room);
         data.encode(&mut buffer).map_err(|_| Error::Busy)?;
         let place = room..buffer.len();
-        let term = Term(self.raw.raft.term);
+        let term = Term(self.raft.term);
         let large = LargeEntry::new(buffer, place, term, &context).map_err(|_| Error::Busy)?;
         let entry = Entry {
             data: large.data(),
@@ -128,33 +154,27 @@ impl Peer {
             ..Entry::default()
         };
         self.expect_large(large);
-        let mut message = Message {
-            from: self.raw.raft.id,
-            entries: vec![entry].into(),
-            ..Message::default()
-        };
-        message.set_msg_type(MessageType::MsgPropose);
-        let proposed = self.raw.raft.step(message);
+        let proposed = self.raft.propose_entry(entry);
         proposed.map_err(|_| Error::ProposalDropped)
     }
 
     /// Passes the log the buffer of a large entry that the next message may bring.
     pub fn expect_large(&mut self, entry: LargeEntry) {
-        self.raw.mut_store().expect_large(entry);
+        self.raft.storage_mut().expect_large(entry);
     }
 
     /// Called before each tick of Raft's clock. Counts all followers as active while a large entry is under way.
     pub(crate) fn tick_large_entry(&mut self) {
-        if self.large.ticks == 0 {
+        if self.flow.large.ticks == 0 {
             return;
         }
-        self.large.ticks -= 1;
-        if !self.is_leader() || self.raw.raft.raft_log.committed >= self.large.index.get() {
-            self.large = InFlightLargeEntry::default();
+        self.flow.large.ticks -= 1;
+        if !self.is_leader() || self.raft.raft_log.committed >= self.flow.large.index.get() {
+            self.flow.large = InFlightLargeEntry::default();
             return;
         }
-        for (_, progress) in self.raw.raft.mut_prs().iter_mut() {
-            progress.recent_active = true;
+        for &voter in self.roles.voters.iter().chain(&self.roles.outgoing) {
+            self.raft.count_as_active(voter);
         }
     }
 }

@@ -34,7 +34,7 @@ const SHOWN_NS: u64 = 3 * SECOND_NS;
 
 /// The leader's throttle: the allowed rate, and the proposals that wait for it.
 #[derive(Debug, Default)]
-pub(crate) struct Throttle {
+pub(super) struct Throttle {
     /// `None` while no member needs throttling.
     bytes_per_second: Option<u64>,
     /// Proposals wait while the log has reached this offset.
@@ -70,7 +70,7 @@ impl Peer {
         });
         let rate = rates.flatten().min();
         let offset = self.log_end_offset();
-        let throttle = &mut self.throttle;
+        let throttle = &mut self.flow.throttle;
         let passed_ns =
             now_ns.saturating_sub(std::mem::replace(&mut throttle.last_tick_ns, now_ns));
         let was_on = std::mem::replace(&mut throttle.bytes_per_second, rate).is_some();
@@ -120,16 +120,16 @@ impl Peer {
     /// Whether proposals may have to wait.
     #[inline]
     pub(crate) fn is_throttling(&self) -> bool {
-        self.throttle.bytes_per_second.is_some()
+        self.flow.throttle.bytes_per_second.is_some()
     }
 
     /// Returns how many of the pending proposals are released now. The caller must take them.
     #[inline]
-    pub(crate) fn released_by_throttle(&mut self, now: Now) -> usize {
-        match self.throttle.bytes_per_second {
+    pub(super) fn released_by_throttle(&mut self, now: Now) -> usize {
+        match self.flow.throttle.bytes_per_second {
             Some(rate) if self.is_leader() => self.release_at(rate, now.monotonic_ns),
             _ => {
-                self.throttle.waiting_ns.clear();
+                self.flow.throttle.waiting_ns.clear();
                 self.pending_proposals.sizes().len()
             }
         }
@@ -137,7 +137,7 @@ impl Peer {
 
     fn release_at(&mut self, rate: u64, now_ns: u64) -> usize {
         let mut offset = self.log_end_offset();
-        let (throttle, sizes) = (&mut self.throttle, self.pending_proposals.sizes());
+        let (throttle, sizes) = (&mut self.flow.throttle, self.pending_proposals.sizes());
         throttle.waiting_ns.resize(sizes.len(), now_ns);
         let may_go = |(bytes, since_ns): &(usize, &u64)| {
             let has_room = offset < throttle.end_offset;
@@ -160,8 +160,8 @@ impl Peer {
     /// The rate in bytes per second, if writers have had to wait for it lately.
     pub(crate) fn slowed_to(&self) -> Option<u64> {
         let is_recent = |waited_ns: u64| self.last_tick_ns < waited_ns + SHOWN_NS;
-        let rate = self.throttle.bytes_per_second;
-        rate.filter(|_| self.throttle.waited_ns.is_some_and(is_recent))
+        let rate = self.flow.throttle.bytes_per_second;
+        rate.filter(|_| self.flow.throttle.waited_ns.is_some_and(is_recent))
     }
 
     fn log_end_offset(&self) -> u64 {

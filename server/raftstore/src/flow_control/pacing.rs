@@ -1,0 +1,82 @@
+//! Decides when waiting proposals become an entry. Fewer, larger entries take less CPU time, but the wait for them adds latency.
+//!
+//! On a fast network, two entries are in flight: one makes its round trip while the other gathers. That adds up to half a round trip, so on a
+//! slow network further entries follow at even intervals. An entry is in flight until it is both committed and in the leader's own log.
+
+use crate::peer::Peer;
+use crate::time::clock::Now;
+
+/// With this many entries in flight, proposals wait to share the next entry.
+const ENTRIES_IN_FLIGHT: u64 = 2;
+
+/// The limit on a slow network, and while the log writer works in the background. All entries that arrive during one write share the next
+/// one, so a proposal that waits here would miss that write.
+const MAX_ENTRIES_IN_FLIGHT: u64 = 16;
+
+/// Once this many bytes are pending, they are proposed without waiting for a commit.
+const GROUP_BYTES: usize = 64 << 10;
+
+/// From this round trip to a majority on, the network counts as slow.
+const SLOW_ROUND_TRIP_US: u64 = 1_000;
+
+/// The entries per round trip on a slow network.
+const ENTRIES_PER_ROUND_TRIP: u64 = 8;
+
+/// The shortest interval between those entries.
+const MIN_INTERVAL_US: u64 = 250;
+
+/// The timing of a leader's entries.
+#[derive(Debug, Default)]
+pub(super) struct Pacing {
+    /// When proposals were last released.
+    released_ns: u64,
+    /// When the waiting proposals are released, unless a commit comes first.
+    pub(super) due_ns: Option<u64>,
+}
+
+impl Peer {
+    /// Returns how many of the pending proposals are to be proposed now. The caller must take them.
+    #[inline]
+    pub(crate) fn release_proposals(&mut self, now: Now) -> usize {
+        self.flow.pacing.due_ns = None;
+        if self.pending_proposals.is_empty() || self.stops.are_any(now.monotonic_ns) {
+            return 0;
+        }
+        match self.next_entry_ns() {
+            Some(due_ns) if now.monotonic_ns >= due_ns => {
+                self.flow.pacing.released_ns = now.monotonic_ns;
+                self.released_by_throttle(now)
+            }
+            due_ns => {
+                self.flow.pacing.due_ns = due_ns;
+                0
+            }
+        }
+    }
+
+    /// The earliest time for the next entry; `None` if it has to wait for a commit.
+    fn next_entry_ns(&self) -> Option<u64> {
+        let log = &self.raft.raft_log;
+        let in_flight = log.last_index() - log.committed.min(log.persisted);
+        let is_rejected = !self.is_leader() || self.is_stalled();
+        if in_flight < ENTRIES_IN_FLIGHT
+            || self.pending_proposals.bytes() >= GROUP_BYTES
+            || is_rejected
+        {
+            return Some(0);
+        }
+        if in_flight >= MAX_ENTRIES_IN_FLIGHT {
+            return None;
+        }
+        if self.unpersisted.is_disk_slow {
+            return Some(0);
+        }
+        let round_trip_us = self.leadership.connectivity?.quorum_round_trip_us;
+        // Entries within one sync would share the next one anyway.
+        let sync_us = u64::from(self.waits_for_disk()) * self.disks.own_us;
+        let interval_us =
+            (round_trip_us / ENTRIES_PER_ROUND_TRIP).max(sync_us.max(MIN_INTERVAL_US));
+        (round_trip_us >= SLOW_ROUND_TRIP_US)
+            .then_some(self.flow.pacing.released_ns + interval_us * 1_000)
+    }
+}
