@@ -343,6 +343,10 @@ fn a_full_memory_refuses_writes_or_evicts() {
         ask(&mut client, "CONFIG SET maxmemory-policy allkeys-lru"),
         "OK"
     );
+    // An entry that was under way may bring the old policy back, until the next one.
+    until("the policy is in force", || {
+        (client.text(&["SET", "first", &value]) == "OK").then_some(())
+    });
     for key in 1000..2000 {
         assert_eq!(client.text(&["SET", &key.to_string(), &value]), "OK");
     }

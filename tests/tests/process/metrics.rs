@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use tests::process::{Cluster, Server, free_port, until};
 
 /// The answer to a request that asks for a path.
-fn get(port: u16, path: &str) -> String {
+pub(super) fn get(port: u16, path: &str) -> String {
     request(port, "GET", path)
 }
 

@@ -1,11 +1,12 @@
 //! Clients that send a whole pipeline before they read a reply.
 
 use std::fs;
-use std::net::Shutdown;
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, TcpStream};
 
 use bytes::BytesMut;
 use resp::{Frame, encode_command};
-use tests::process::{Authority, Client, Server, free_port, until};
+use tests::process::{Authority, Client, Cluster, Server, free_port, until};
 
 /// Requests of [`echoes`]: with [`VALUE_BYTES`], more than the sockets of both sides hold.
 const ECHOES: usize = 640;
@@ -90,6 +91,111 @@ fn no_op_pipelines_bypass_the_log_again_after_a_real_write() {
     until("the others are not", || {
         (0..20).all(|_| !is_logged()).then_some(())
     });
+}
+
+/// Sends these lines as one pipeline, and returns the bytes of the replies.
+fn raw_replies(server: &Server, lines: &[String]) -> String {
+    let mut stream = TcpStream::connect(("127.0.0.1", server.port())).expect("a connection");
+    let pipeline = lines.join("\r\n") + "\r\nQUIT\r\n";
+    stream.write_all(pipeline.as_bytes()).expect("sent");
+    let mut replies = String::new();
+    stream
+        .read_to_string(&mut replies)
+        .expect("the replies and their end");
+    replies
+        .strip_suffix("+OK\r\n")
+        .expect("the reply to QUIT")
+        .to_owned()
+}
+
+#[test]
+fn commands_transactions_and_messages_share_an_entry_and_keep_their_replies() {
+    let cluster = Cluster::start(&[]);
+    let leader = &cluster.nodes[cluster.leader(None)];
+    let mut listener = cluster.nodes[0].client();
+    listener.call(&["SUBSCRIBE", "c"]).expect("confirmed");
+    let steps = [
+        ("RPUSH list a", ":1\r\n"),
+        ("PUBLISH c {}", ":1\r\n"),
+        ("LRANGE list 0 -1", "*1\r\n$1\r\na\r\n"),
+        (
+            "MULTI\r\nSET key v\r\nGET key\r\nEXEC",
+            "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n$1\r\nv\r\n",
+        ),
+        (
+            "INCR key",
+            "-ERR value is not an integer or out of range\r\n",
+        ),
+        ("DEL list key", ":2\r\n"),
+    ];
+    let last_index = || {
+        leader
+            .client()
+            .info("raft", "raft_last_index")
+            .parse::<u64>()
+            .expect("a number")
+    };
+    // With and without the transaction, and with the transaction first.
+    for order in [&[0, 1, 2, 3, 4, 5][..], &[3, 4, 0, 1, 2, 5], &[0, 1, 2]] {
+        for node in &cluster.nodes {
+            let (mut lines, mut expected) = (Vec::new(), String::new());
+            for round in 0..12 {
+                lines.extend(
+                    order
+                        .iter()
+                        .map(|it| steps[*it].0.replace("{}", &round.to_string())),
+                );
+                expected.extend(order.iter().map(|it| steps[*it].1));
+                lines.push("UNLINK list other".to_owned());
+                expected += if order.contains(&5) {
+                    ":0\r\n"
+                } else {
+                    ":1\r\n"
+                };
+            }
+            let before = last_index();
+            assert_eq!(raw_replies(node, &lines), expected);
+            assert!(
+                last_index() - before < 8,
+                "{order:?}: {} entries",
+                last_index() - before
+            );
+            for round in 0..12 {
+                let message = listener.reply().expect("a message");
+                assert_eq!(
+                    message.as_slice().and_then(|it| it[2].as_str()),
+                    Some(&*round.to_string())
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_message_keeps_its_place_among_keyspace_events_and_the_messages_of_scripts() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), &[]);
+    let script = "EVAL \"redis.call('SET', KEYS[1], 1) redis.call('PUBLISH', 'c', 'b')\" 1 b";
+    let transaction = format!("MULTI\r\n{script}\r\nEXEC");
+    for (events, last) in [("", script), ("", &transaction), ("E$", "SET b 1")] {
+        server
+            .client()
+            .text(&["CONFIG", "SET", "notify-keyspace-events", events]);
+        let mut listener = server.client();
+        listener.call(&["PSUBSCRIBE", "*"]).expect("confirmed");
+        raw_replies(
+            &server,
+            &["LPUSH list 1", "PUBLISH c a", last].map(str::to_owned),
+        );
+        for expected in ["a", "b"] {
+            let message = listener.reply().expect("a message");
+            assert_eq!(
+                message.as_slice().and_then(|it| it[3].as_str()),
+                Some(expected),
+                "{last}"
+            );
+        }
+    }
 }
 
 #[test]

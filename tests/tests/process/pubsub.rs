@@ -7,6 +7,8 @@ use bytes::BytesMut;
 use resp::{Frame, encode_command};
 use tests::process::{Client, Cluster, Server, until};
 
+use super::metrics;
+
 /// The words of a message or a confirmation.
 fn words(frame: &Frame) -> Vec<String> {
     let parts = frame.as_slice().expect("an array");
@@ -241,6 +243,37 @@ fn many_subscribers_of_another_node_hear_messages_in_order() {
 }
 
 /// A process that is gone publishes nothing, so nobody has missed anything.
+#[test]
+fn a_node_gets_messages_only_once_it_has_a_subscriber() {
+    let (mut cluster, ports) = metrics::start_cluster();
+    let at = cluster.leader(None);
+    let (quiet, mut publisher) = ((at + 1) % 3, cluster.nodes[at].client());
+    let forwarded = || {
+        let text = metrics::get(ports[at], "/metrics");
+        Vec::from_iter(
+            text.lines()
+                .filter(|it| it.starts_with("tinykv_transport_forwarded"))
+                .map(str::to_owned),
+        )
+    };
+    for is_restarted in [false, true] {
+        until("no message is sent", || {
+            let before = forwarded();
+            assert_eq!(publisher.text(&["PUBLISH", "c", "unheard"]), "0");
+            (!before.is_empty() && forwarded() == before).then_some(())
+        });
+        if is_restarted {
+            cluster.nodes[quiet].kill();
+            cluster.nodes[quiet].start_again();
+            cluster.nodes[quiet].wait_until_it_answers();
+        }
+        let mut listener = subscriber(&cluster.nodes[quiet], "c");
+        assert_eq!(publisher.text(&["PUBLISH", "c", "first"]), "1");
+        assert_eq!(heard(&mut listener), "first");
+        listener.call(&["UNSUBSCRIBE"]).expect("confirmed");
+    }
+}
+
 #[test]
 fn a_killed_node_disturbs_no_subscriber() {
     let mut cluster = Cluster::start(&[]);

@@ -48,18 +48,33 @@ fn a_leader_answers_nothing_that_no_majority_confirms() {
     }
 }
 
-/// With a lease, the follower would forward this command, and its outcome would be unknown.
+/// The follower is frozen while its user loses a key. It finds the commands before or together with the news.
 #[test]
-fn a_follower_forwards_no_write_before_the_users_are_confirmed() {
+fn a_follower_runs_no_command_with_outdated_users() {
     let cluster = Cluster::start(&NO_LEASES);
     let at = cluster.leader(None);
-    let follower = &cluster.nodes[(at + 1) % 3];
-    shows(follower, "SET key old", "OK");
-    [at, (at + 2) % 3]
-        .iter()
-        .for_each(|it| cluster.nodes[*it].pause());
-    let reply = say(follower, "SET key new");
-    assert!(reply.starts_with("CLUSTERDOWN"), "{reply}");
+    let (leader, follower) = (&cluster.nodes[at], &cluster.nodes[(at + 1) % 3]);
+    shows(leader, "SET key old", "OK");
+    for _ in 0..3 {
+        shows(leader, "ACL SETUSER app on >pw ~key +@all", "OK");
+        let mut clients = ["SET key new", "GET key"].map(|command| {
+            let mut client = follower.client();
+            assert_eq!(client.text(&["AUTH", "app", "pw"]), "OK");
+            assert_eq!(client.text(&["SET", "key", "old"]), "OK");
+            (client, command)
+        });
+        follower.pause();
+        shows(leader, "ACL SETUSER app resetkeys", "OK");
+        clients
+            .iter_mut()
+            .for_each(|(client, command)| send(client, command));
+        follower.go_on();
+        for (mut client, command) in clients {
+            let reply = format!("{:?}", client.reply().expect("a reply"));
+            assert!(reply.contains("NOPERM"), "{command}: {reply}");
+        }
+        shows(leader, "GET key", "old");
+    }
 }
 
 fn reads_follow_writes(cluster: &Cluster) {

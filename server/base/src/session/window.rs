@@ -8,7 +8,7 @@
 const FIRST: usize = 16;
 
 /// The largest window. It bounds the harm when short replies are followed by long ones.
-const WIDEST: usize = 64;
+const WIDEST: usize = 256;
 
 /// The replies of a full window should take this much.
 const TARGET_BYTES: usize = 2 << 20;

@@ -11,7 +11,7 @@ use commands::budget::{self, Budget};
 use commands::error::CommandResult;
 use commands::spec::{Flags, Group};
 use commands::traits::Time;
-use state_machine::{Call, framing};
+use state_machine::{Call, Reach, framing};
 use storage::ids::DbIndex;
 use storage::level::{self, Level};
 use storage::proto::command::{Lack, Request};
@@ -122,6 +122,16 @@ impl BatchBuilder {
         self.needs_level = self.needs_level.max(command.needs_level(args));
     }
 
+    /// The number of commands so far.
+    pub(super) fn commands(&self) -> usize {
+        self.properties.commands
+    }
+
+    /// Whether any of them writes.
+    pub(super) fn writes(&self) -> bool {
+        self.properties.writes
+    }
+
     /// Whether another command with these arguments would make the batch too large.
     pub(super) fn is_full_for(&self, args: &[&[u8]]) -> bool {
         let is_too_slow =
@@ -175,6 +185,26 @@ impl BatchBuilder {
             properties: self.properties,
         }
     }
+}
+
+/// Whether a command names all its keys, and needs no route or wait of its own. It then runs the same way as a transaction by itself.
+pub(super) fn is_ordinary(regions: &Regions, call: Call<'_>) -> bool {
+    let Call { command, args, .. } = call;
+    let is_special = call.runs_script()
+        || call.is_search()
+        || call.uses_index()
+        || command.uses_links(args)
+        || command.traits.follows_elements
+        || command.timeout_ms(args).is_some()
+        || command.spec.flags.has(Flags::NO_MULTI);
+    !is_special
+        && call.keys().next().is_some()
+        && (!regions.is_sharded() || matches!(Reach::of(call), Reach::Slot(_)))
+}
+
+/// Whether all commands of a batch are [ordinary](is_ordinary).
+pub(super) fn are_ordinary(regions: &Regions, batch: &CommandBatch) -> bool {
+    !Call::any(&batch.request, |call| !is_ordinary(regions, call))
 }
 
 /// Refuses a huge write before it enters the log, which holds its arguments even if it fails. Such a batch is one command or transaction.

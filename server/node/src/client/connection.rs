@@ -184,7 +184,10 @@ impl<S: Socket> ClientConnection<S> {
             if received == 0 {
                 return Ok(ClosedBy::Client);
             }
-            let received = received + self.read_on();
+            let mut received = received + self.read_on();
+            if self.pipeline.expects_more() {
+                received += Box::pin(self.pipeline.await_more(&mut self.stream)).await;
+            }
             note_received(&self.shared, &client, received);
             client.note_activity();
             loop {

@@ -10,6 +10,7 @@
 //! | `runner`, `dispatch`, `reads`, `builder` | the pipeline runner; finds the way of each request; runs the leading reads under the lease; builds the batches |
 //! | [`gates`], `permissions`, `redirect`, `browser`, `pause` | the checks before every command |
 //! | `transaction`, `plan` | MULTI and EXEC; the request that they become |
+//! | `mixed`, `unconfirmed` | commands, transactions and messages that share a request; commands that run while the users are confirmed |
 //! | `blocking`, `publish`, `upload` | blocking commands; Pub/Sub messages; large strings, sent in parts |
 //! | [`commands`] | the commands that touch only their connection |
 //! | `batch_stats`, `monitored` | counts the commands that have run; shows them to monitors |
@@ -24,6 +25,7 @@ pub mod commands;
 pub mod connection;
 mod dispatch;
 pub mod gates;
+mod mixed;
 mod monitored;
 mod pause;
 pub mod permissions;
@@ -36,4 +38,5 @@ mod redirect;
 pub mod registered;
 pub mod runner;
 mod transaction;
+mod unconfirmed;
 mod upload;

@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use bytes::buf::Limit;
 use bytes::{Buf, BufMut as _, BytesMut};
 use futures_util::FutureExt as _;
 use os::allocator;
@@ -49,6 +50,12 @@ const TRANSACTION_BYTES: usize = 1 << 20;
 /// delays no other client.
 const SEND_TIME: Duration = Duration::from_millis(200);
 const SEND_NS_PER_BYTE: u64 = 50;
+
+/// The smallest receive window that a socket begins with.
+const WINDOW_BYTES: usize = 60 << 10;
+
+/// A client in the same zone refills the window within this time.
+const REFILL_TIME: Duration = Duration::from_millis(1);
 
 /// The arguments of one request, in the buffer that they arrived in.
 pub(crate) type RequestArgs<'p> = resp::Arguments<'p>;
@@ -118,7 +125,12 @@ impl Pipeline {
     pub fn may_read_on(&self) -> bool {
         self.buffer.len() == self.buffer.capacity()
             && self.buffer.len() < MAX_BATCH_BYTES
-            && self.admitted_at.is_none()
+            && (self.admitted_at.is_none() || self.has_admitted_request())
+    }
+
+    /// Whether the large request that was admitted seems to have arrived. The permit for a whole batch may then replace its own.
+    fn has_admitted_request(&self) -> bool {
+        !self.has_read_on && self.queued_bytes == 0 && self.parser.needed(self.buffer.len()) == 1
     }
 
     /// Reads what else has arrived, up to the size of a batch, and returns the number of bytes. Each batch of writes waits for the disk and
@@ -126,10 +138,7 @@ impl Pipeline {
     pub fn read_on(&mut self, stream: &mut (impl AsyncRead + Unpin), permit: Permit) -> usize {
         let before = self.buffer.len();
         while self.may_read_on() {
-            let length = self.buffer.len();
-            self.buffer.reserve(length.min(MAX_BATCH_BYTES - length));
-            self.held_bytes = self.held_bytes.max(self.buffer.capacity());
-            let mut room = (&mut self.buffer).limit(MAX_BATCH_BYTES - length);
+            let mut room = self.room_in_batch();
             // After an error, the next read finds the connection closed.
             if !matches!(stream.read_buf(&mut room).now_or_never(), Some(Ok(1..))) {
                 break;
@@ -138,6 +147,36 @@ impl Pipeline {
         self.admit(permit);
         self.has_read_on = true;
         self.buffer.len() - before
+    }
+
+    /// After [`Self::read_on`]: whether the input seems to end only because the socket's receive window was full.
+    #[inline]
+    pub fn expects_more(&self) -> bool {
+        self.has_read_on
+            && (WINDOW_BYTES..MAX_BATCH_BYTES).contains(&self.buffer.len())
+            && !self.buffer.ends_with(b"\r\n")
+    }
+
+    /// Waits briefly for the rest of a batch, and returns the number of bytes. The kernel widens the window only for a quick reader.
+    pub async fn await_more(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> usize {
+        let (before, deadline) = (self.buffer.len(), Instant::now() + REFILL_TIME);
+        while self.expects_more() {
+            let read = timeout_at(deadline, stream.read_buf(&mut self.room_in_batch())).await;
+            if !matches!(read, Ok(Ok(1..))) {
+                break;
+            }
+        }
+        self.buffer.len() - before
+    }
+
+    /// Room to read into, up to the size of a batch. A full buffer is doubled.
+    fn room_in_batch(&mut self) -> Limit<&mut BytesMut> {
+        let length = self.buffer.len();
+        if length == self.buffer.capacity() {
+            self.buffer.reserve(length.min(MAX_BATCH_BYTES - length));
+            self.held_bytes = self.held_bytes.max(self.buffer.capacity());
+        }
+        (&mut self.buffer).limit(MAX_BATCH_BYTES - length)
     }
 
     /// Until when the client may keep its permit while it sends.
@@ -337,9 +376,10 @@ mod tests {
     use std::sync::Arc;
 
     use resp::Limits;
+    use tokio::io::AsyncWriteExt as _;
     use tokio::sync::Semaphore;
 
-    use super::{MAX_BATCH_BYTES, MAX_REQUESTS_PER_ROUND, Pipeline, READ_BYTES};
+    use super::{MAX_BATCH_BYTES, MAX_REQUESTS_PER_ROUND, Pipeline, READ_BYTES, WINDOW_BYTES};
 
     /// What a connection does with bytes that arrive in two parts.
     fn run(parts: [&[u8]; 2]) -> Vec<Vec<Vec<u8>>> {
@@ -384,6 +424,62 @@ mod tests {
             assert!(pipeline.capacity() <= READ_BYTES);
         }
         assert_eq!((rounds.len(), rounds.iter().sum::<usize>()), (4, 1000));
+    }
+
+    #[tokio::test]
+    async fn a_batch_is_filled_through_a_narrow_window() {
+        let set = format!(
+            "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$9000\r\n{}\r\n",
+            "v".repeat(9000)
+        );
+        let (mut client, mut stream) = tokio::io::duplex(WINDOW_BYTES);
+        tokio::spawn(async move { client.write_all(set.repeat(100).as_bytes()).await });
+        tokio::time::pause();
+        let (mut pipeline, room) = (
+            Pipeline::new(Limits::default()),
+            Arc::new(Semaphore::new(1)),
+        );
+        pipeline.receive(&mut stream).await.expect("bytes");
+        pipeline.read_on(
+            &mut stream,
+            room.try_acquire_owned().expect("there is room"),
+        );
+        assert_eq!(
+            (pipeline.buffered(), pipeline.expects_more()),
+            (WINDOW_BYTES, true)
+        );
+        pipeline.await_more(&mut stream).await;
+        assert_eq!(pipeline.buffered(), MAX_BATCH_BYTES);
+    }
+
+    #[tokio::test]
+    async fn large_requests_share_a_batch() {
+        let echo = format!("*2\r\n$4\r\nECHO\r\n$100000\r\n{}\r\n", "v".repeat(100_000));
+        let (input, room) = (echo.repeat(20), Arc::new(Semaphore::new(2)));
+        let permit = || {
+            Arc::clone(&room)
+                .try_acquire_owned()
+                .expect("earlier ones are returned")
+        };
+        let (mut stream, mut pipeline) = (input.as_bytes(), Pipeline::new(Limits::default()));
+        let mut rounds = 0;
+        while !stream.is_empty() {
+            if pipeline.bytes_to_admit().is_some() {
+                pipeline.admit(permit());
+            }
+            pipeline.receive(&mut stream).await.expect("a slice");
+            if pipeline.may_read_on() {
+                pipeline.read_on(&mut stream, permit());
+            }
+            loop {
+                pipeline.parse(usize::MAX).expect("well-formed");
+                rounds += usize::from(!pipeline.is_empty());
+                if !pipeline.finish() {
+                    break;
+                }
+            }
+        }
+        assert!(rounds <= 10, "{rounds}");
     }
 
     #[test]

@@ -22,14 +22,14 @@ use crate::services::Shared;
 use crate::services::registry::{CommandHandler, RegistryEntry};
 
 /// Combines the data commands of a session's queue into one atomic unit. Its reply is EXEC's reply for these commands alone. Returns `None`
-/// if no command needs data. If the queue has only data commands, and no key is watched, `follow` may add the connection's next whole
-/// transaction. `follow` returns the number of commands that it has added.
+/// if no command needs data. If the queue has only data commands, and no key is watched, `follow` may add the next parts of the
+/// pipeline. It returns the number of commands before each of them.
 pub(super) fn plan(
     shared: &Shared,
     session: &Session,
     queue: &MultiQueue,
     is_watching: bool,
-    mut follow: impl FnMut(&mut BatchBuilder) -> Option<usize>,
+    follow: impl FnOnce(&mut BatchBuilder) -> Vec<u32>,
 ) -> Option<CommandBatch> {
     let mut transaction = Transaction::default();
     let mut builder = BatchBuilder::on(shared, queue.len());
@@ -55,20 +55,24 @@ pub(super) fn plan(
     if commands == 0 && !is_watching && !publishes {
         return None;
     }
-    if commands as usize == queue.len() && !is_watching {
-        while let Some(more) = follow(&mut builder) {
-            transaction.next.push(commands);
-            commands += more as u32;
-        }
-    }
+    let next = match commands as usize == queue.len() && !is_watching {
+        true => follow(&mut builder),
+        false => Vec::new(),
+    };
     let mut batch = builder.finish(session);
     batch.request.transaction = Some(Box::new(transaction));
-    batch.request.needs_level = batch.request.needs_level.max(TRANSACTIONS.0);
+    mark_transactions(&mut batch, next);
     if publishes {
         batch.properties.writes = true;
         batch.request.needs_level = batch.request.needs_level.max(PUBLISHING_TRANSACTIONS.0);
     }
     Some(batch)
+}
+
+/// Makes a batch consist of transactions. `next` has the number of commands before each one but the first.
+pub(super) fn mark_transactions(batch: &mut CommandBatch, next: Vec<u32>) {
+    batch.request.transaction.get_or_insert_default().next = next;
+    batch.request.needs_level = batch.request.needs_level.max(TRANSACTIONS.0);
 }
 
 /// The database that a queued command will select, if it is a SELECT that succeeds.

@@ -31,6 +31,7 @@ use crate::region::batch::{CommandBatch, response_of};
 use crate::region::failure::{self, Failure};
 use crate::route::{Target, replies};
 use crate::services::feeds::{self, FeedListener};
+use crate::services::pubsub::Subscribing;
 use crate::services::registry::RegistryEntry;
 use crate::services::{AdminCall, AdminCommand, SessionCommand, Shared, request_memory, users};
 use crate::store::unreadable;
@@ -55,6 +56,8 @@ pub struct PipelineRunner<'c> {
     pub(crate) arrival: users::Arrival,
     /// The replies so far are to be sent now, because the next command may take long.
     pub(super) must_flush: bool,
+    /// Present once one of its commands is about to subscribe.
+    pub(super) subscribing: Option<Subscribing>,
 }
 
 impl<'c> PipelineRunner<'c> {
@@ -78,6 +81,7 @@ impl<'c> PipelineRunner<'c> {
             has_written: false.into(),
             arrival: users::Arrival::default(),
             must_flush: false,
+            subscribing: None,
         }
     }
 
@@ -91,9 +95,19 @@ impl<'c> PipelineRunner<'c> {
         let (shared, from) = (self.shared, at);
         self.batch_stats.restart();
         while at < self.pipeline.len() && self.may_go_on() {
-            let are_current = std::mem::take(&mut is_confirmed)
-                || users::are_current(shared, &self.arrival)
-                || Box::pin(users::try_confirm(shared)).await;
+            let mut are_current =
+                std::mem::take(&mut is_confirmed) || users::are_current(shared, &self.arrival);
+            if !are_current {
+                if no_leader.is_none()
+                    && !shared.store.read_leases.are_on()
+                    && let Some(next) = Box::pin(self.run_unconfirmed(at)).await
+                {
+                    at = next;
+                    continue;
+                }
+                are_current = users::are_current(shared, &self.arrival)
+                    || Box::pin(users::try_confirm(shared)).await;
+            }
             users::follow(shared, self.session, are_current);
             if self.session.closing {
                 break;
@@ -272,7 +286,7 @@ impl<'c> PipelineRunner<'c> {
             return Box::pin(self.run_upload(from, &passed[0], value)).await;
         }
         let mut ids = SmallVec::new();
-        let builder = self.batch(from, passed, &mut ids);
+        let (builder, is_open) = self.batch(from, passed, &mut ids);
         let (in_window, mut batch) = (builder.in_window, builder.finish(self.session));
         batch.request.may_stop_early = true;
         if let Err(error) = builder::check_size(shared, &batch) {
@@ -282,6 +296,14 @@ impl<'c> PipelineRunner<'c> {
             return from + 1;
         }
         let next = from + ids.len();
+        if is_open
+            && !batch.reads_only()
+            && self.may_begin_part(next)
+            && builder::are_ordinary(&shared.regions, &batch)
+            && let Some(next) = Box::pin(self.run_mixed(from, passed)).await
+        {
+            return next;
+        }
         let _permit = request_memory::to_write(shared, &batch).await;
         if !batch.reads_only() && !self.begin_write(from..next) {
             return from;
@@ -318,7 +340,7 @@ impl<'c> PipelineRunner<'c> {
 
     /// Answers and counts the commands with these ids, from `from` on. Returns the next position.
     #[inline]
-    fn finish_batch(
+    pub(super) fn finish_batch(
         &mut self,
         ran: Result<RaftCmdResponse, Failure>,
         ids: &[usize],
@@ -382,13 +404,14 @@ impl<'c> PipelineRunner<'c> {
         self.finish_batch(ran, &[command.entry.id], true, at)
     }
 
-    /// The commands from `from` on that go into one batch. Their ids are added to `ids`.
-    fn batch(
+    /// The commands from `from` on that go into one batch. Their ids are added to `ids`. Also returns whether the batch has ended
+    /// only because the next request is no data command.
+    pub(super) fn batch(
         &self,
         from: usize,
         passed: &[Passed<'c, 'c>],
         ids: &mut SmallVec<[usize; WARM_KEYS]>,
-    ) -> BatchBuilder {
+    ) -> (BatchBuilder, bool) {
         let shared = self.shared;
         let mut builder = BatchBuilder::on(shared, self.pipeline.len() - from);
         // SCRIPT and FUNCTION can change which code the later scripts name.
@@ -401,7 +424,7 @@ impl<'c> PipelineRunner<'c> {
                 None => {
                     let next = newest.get_or_insert_with(|| passed[passed.len() - 1].name_only());
                     if !self.pass_next(next, at) {
-                        break;
+                        return (builder, true);
                     }
                     next
                 }
@@ -431,7 +454,7 @@ impl<'c> PipelineRunner<'c> {
                 break;
             }
         }
-        builder
+        (builder, false)
     }
 
     /// Whether a command must not join the commands before it. With `names_change`, one of them is SCRIPT or FUNCTION.

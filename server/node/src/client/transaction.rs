@@ -1,25 +1,25 @@
 //! A connection between MULTI and EXEC.
 
 use std::cell::LazyCell;
+use std::collections::VecDeque;
 
-use base::session::{Multi, MultiQueue, ReplyMode, SessionWatch};
+use base::session::{Multi, MultiQueue, SessionWatch};
 use base::stats::{BatchKind, BatchTime};
 use bytes::Bytes;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::Flags;
-use storage::proto::command::Lack;
-
 use resp::Writer;
 use storage::level::TRANSACTIONS;
 
 use super::builder::{self, BatchBuilder};
-use super::dispatch::{Dispatch, Passed, gate};
+use super::dispatch::Dispatch;
+use super::mixed::Parts;
 use super::plan;
 use super::runner::PipelineRunner;
 use crate::region::failure::{self, Failure};
 use crate::route::{replies, watch};
 use crate::services::registry::{CommandHandler, RegistryEntry, Verb};
-use crate::services::{Shared, request_memory, users};
+use crate::services::{Shared, request_memory};
 
 /// The outcome of a transaction's data commands.
 enum ExecResult {
@@ -66,7 +66,7 @@ impl PipelineRunner<'_> {
         client.note_writing(false);
         client.note_watch(self.session.watch.as_ref());
         self.show(entry, args);
-        // The transactions that shared its request.
+        // The parts that shared its request.
         self.show_requests(at + 1..next);
         // The time of EXEC includes that of its commands.
         self.batch_stats.started_ns = started_ns;
@@ -194,7 +194,7 @@ impl PipelineRunner<'_> {
         self.ok()
     }
 
-    /// Executes the queue. Whole transactions after it in the pipeline share its entry. `next` is set to the position after them.
+    /// Executes the queue. The [parts](super::mixed) after it in the pipeline share its entry. `next` is set to the position after them.
     async fn exec(&mut self, next: &mut usize) -> CommandResult {
         let watch = self.session.watch.take();
         let mut queue = match self.leave() {
@@ -206,15 +206,15 @@ impl PipelineRunner<'_> {
             Multi::Queueing(_) | Multi::Refused => return Err(CommandError::EXEC_ABORTED),
         };
         self.check_queue(&mut queue).await?;
-        let (mut others, after) = (Vec::new(), *next);
-        let mut sent = self.send(&queue, watch, next, Some(&mut others)).await;
+        let after = *next;
+        let mut parts = Parts::after_transaction(after);
+        let mut sent = self.send(&queue, watch, Some(&mut parts)).await;
         if let ExecResult::Failed(Failure::Refused(_)) | ExecResult::Refused(_) = &sent
-            && !others.is_empty()
+            && !parts.starts().is_empty()
         {
-            // Nothing was executed, perhaps because of another transaction. Send this one alone.
-            others.clear();
-            *next = after;
-            sent = self.send(&queue, None, next, None).await;
+            // Nothing was executed, perhaps because of another part. Send this transaction alone.
+            parts = Parts::after_transaction(after);
+            sent = self.send(&queue, None, None).await;
         }
         let (replies, batch) = match sent {
             ExecResult::Off => {
@@ -222,52 +222,41 @@ impl PipelineRunner<'_> {
                 return Ok(());
             }
             ExecResult::Failed(failure) => {
-                let reply = failure::replies(&failure, 1);
-                self.out.extend_from_slice(&reply);
-                let batch = self.batch_stats.stop_clock(BatchKind::Other);
-                others.iter().for_each(|ids| self.answer_whole(ids, &reply));
-                self.count_from(&batch, after);
-                return Ok(());
+                let replies = failure::replies(&failure, 1 + parts.starts().len());
+                (replies, self.batch_stats.stop_clock(BatchKind::Other))
             }
             ExecResult::Refused(error) => return Err(error),
             ExecResult::Answered(replies, batch) => (replies, batch),
         };
         // The rest changes no data, so CLIENT PAUSE need not wait for this client.
         self.session.client.note_writing(false);
-        let mut replies = replies::iter(&replies);
-        let own = replies.next().unwrap_or_default();
+        let own = replies::iter(&replies).next().unwrap_or_default();
         if replies::is_error(own) {
             self.out.extend_from_slice(own);
         } else {
             self.count_queue(&queue, own, &batch);
             self.merge(&queue, own).await;
         }
-        // The request may have stopped early.
-        *next = after;
-        for (ids, reply) in others.iter().zip(replies) {
-            *next += ids.len() + 2;
-            self.answer_whole(ids, reply);
-        }
+        *next = self.answer_parts(parts, &replies[own.len()..]).await;
         self.count_from(&batch, after);
         Ok(())
     }
 
-    /// Sends the queue's data commands. With `others`, it adds the whole transactions that follow, and stores their command ids there.
+    /// Sends the queue's data commands. With `parts`, it adds those that follow, and stores them there.
     async fn send(
         &mut self,
         queue: &MultiQueue,
         watch: Option<SessionWatch>,
-        next: &mut usize,
-        mut others: Option<&mut Vec<Vec<usize>>>,
+        parts: Option<&mut Parts>,
     ) -> ExecResult {
         let mut in_window = 0;
         let follow = |builder: &mut BatchBuilder| {
+            let starts = parts.map(|parts| {
+                self.add_parts(parts, builder);
+                parts.starts().to_vec()
+            });
             in_window = builder.in_window;
-            let others = others.as_mut()?;
-            let other = self.whole_transaction(*next, builder)?;
-            *next += other.len() + 2;
-            others.push(other);
-            others.last().map(Vec::len)
+            starts.unwrap_or_default()
         };
         let (shared, reads) = (self.shared, self.session.reads());
         let planned = plan::plan(shared, self.session, queue, watch.is_some(), follow);
@@ -307,78 +296,6 @@ impl PipelineRunner<'_> {
         }
     }
 
-    /// Adds the transaction that begins at `at` in the pipeline, if it is complete from MULTI to EXEC and has only data commands. Returns
-    /// the ids of these commands.
-    fn whole_transaction(&self, at: usize, builder: &mut BatchBuilder) -> Option<Vec<usize>> {
-        let is = |at: usize, verb: Verb| {
-            at < self.pipeline.len()
-                && matches!(
-                    gate(self.shared, self.session, self.pipeline.args(at)),
-                    Dispatch::Transaction(_, found, _) if found == verb
-                )
-        };
-        let is_short = self.shared.regions.any(|it| it.lack() != Lack::Nothing);
-        // CLIENT CACHING applies only to the first transaction.
-        let is_alone = self.session.reply != ReplyMode::On || self.session.tracks.has_chosen;
-        if is_short
-            || is_alone
-            || !is(at, Verb::Multi)
-            || !users::are_current(self.shared, &self.arrival)
-        {
-            return None;
-        }
-        let mut commands = Vec::new();
-        for at in at + 1..self.pipeline.len() {
-            match gate(self.shared, self.session, self.pipeline.args(at)) {
-                // The gates will refuse it after MULTI.
-                Dispatch::Data(data)
-                    if self.shared.regions.is_sharded()
-                        && self.shared.regions.check_atomic(data.call()).is_err() =>
-                {
-                    return None;
-                }
-                Dispatch::Data(data) => commands.push(data),
-                _ if commands.is_empty() || !is(at, Verb::Exec) => return None,
-                _ => {
-                    let has_room = |data: &Passed<'_, '_>| {
-                        !builder.is_full_for(&data.args)
-                            && !builder.exceeds(self.session.window, data.call())
-                    };
-                    if !commands.iter().all(has_room) {
-                        return None;
-                    }
-                    let add = |data: &Passed<'_, '_>| {
-                        builder.push(data.call());
-                        data.entry.id
-                    };
-                    return Some(commands.iter().map(add).collect());
-                }
-            }
-        }
-        None
-    }
-
-    /// Writes the replies of a whole transaction, from MULTI to EXEC, and adds all its commands to the statistics.
-    fn answer_whole(&mut self, ids: &[usize], reply: &[u8]) {
-        let mut out = Writer::new(self.out, self.session.protocol);
-        out.ok();
-        ids.iter().for_each(|_| out.simple("QUEUED"));
-        out.raw(reply);
-        let registry = &self.shared.registry;
-        let [multi, exec] = ["multi", "exec"].map(|name| {
-            registry
-                .by_own_name(name.as_bytes())
-                .expect("always registered")
-                .id
-        });
-        let mut replies = replies::of_array(reply);
-        self.batch_stats.push(multi, 0);
-        for id in ids {
-            self.push_reply(*id, replies.next().unwrap_or_default());
-        }
-        self.batch_stats.push(exec, 0);
-    }
-
     /// Counts the data commands of a transaction.
     fn count_queue(&mut self, queue: &MultiQueue, replies: &[u8], batch: &BatchTime) {
         let entries = self.shared.registry.entries();
@@ -401,7 +318,9 @@ impl PipelineRunner<'_> {
         let mut replies = replies::of_array(replies);
         Writer::new(self.out, self.session.protocol).array(queue.len());
         self.session.subscriptions.is_within_exec = true;
-        for queued in queue.iter() {
+        // The numbers of receivers of the next messages, which are published already.
+        let mut published = VecDeque::new();
+        for (nth, queued) in queue.iter().enumerate() {
             let entry = &shared.registry.entries()[queued.id];
             if let Some(denial) = queued.denial {
                 self.answer_error(Some(entry.id), true, &denial.error_at_exec());
@@ -415,6 +334,19 @@ impl PipelineRunner<'_> {
                 }
                 CommandHandler::Session(command) => {
                     self.run_session(entry, command, queued.first, &queued.args);
+                }
+                CommandHandler::Admin(command) if command.traits.publishes => {
+                    if published.is_empty() {
+                        published = self.publish_queued(queue, nth).await;
+                    }
+                    let (mark, receivers) = (
+                        self.out.len(),
+                        published.pop_front().expect("a number for each message"),
+                    );
+                    let result = receivers
+                        .map(|it| Writer::new(self.out, self.session.protocol).integer(it as i64));
+                    self.show(entry, &queued.args);
+                    self.finish_command(entry, &queued.args, result, mark);
                 }
                 CommandHandler::Admin(command) => {
                     self.run_admin(entry, command, &queued.args).await

@@ -24,6 +24,7 @@ use super::sender::{
     Action, Destination, Event, ForwardEvent, Forwarded, LeaderRetry, Listen, NodeView, Purpose,
     RequestSender, Route, SentRequest,
 };
+use super::serve::UNCONFIRMED_USERS;
 use super::{Regions, RouteResult, Target};
 use crate::region::Region;
 use crate::region::batch::{self, CommandBatch};
@@ -419,6 +420,12 @@ impl Regions {
 
 async fn run_here(sender: &Sender<'_>) -> RouteResult {
     let (region, batch) = (replica_of(sender), sender.batch());
+    if batch.request.checks_users {
+        // A local write is not bound to a term, which the check relies on.
+        return Err(Failure::Refused(Refusal::Remote(
+            UNCONFIRMED_USERS.to_owned(),
+        )));
+    }
     Ok(match batch.reads_only() {
         true => region.response_to_reads(&batch.request, region.read(batch, None).await?),
         false => region.write(batch).await?,

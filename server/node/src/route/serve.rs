@@ -25,6 +25,9 @@ use crate::region::{Region, WaitTimes, header_of};
 /// `election-hold-ms` would count as an election, and make it give up.
 const HOLD_BACK_LIMIT: Duration = Duration::from_secs(5);
 
+/// The refusal of a write whose users were not confirmed. No client sees it: the other node confirms them, and sends the write again.
+pub(super) const UNCONFIRMED_USERS: &str = "the users may have changed";
+
 impl Regions {
     /// Proposes a request without data commands.
     pub fn serve_admin(&self, request: Request, reply: ForwardReply) {
@@ -35,7 +38,7 @@ impl Regions {
     }
 
     /// Runs data commands. `reply` is called when that is done, or at once with a refusal. Reads wait for `room`.
-    pub fn serve(&self, request: Request, room: LinkRoom, reply: ForwardReply) {
+    pub fn serve(&self, mut request: Request, room: LinkRoom, reply: ForwardReply) {
         let Some(region) = &self.named_by(&request) else {
             let root = self.root.shard();
             if root.map().is_placed() && !root.map().has_ended(RegionId(request.region)) {
@@ -47,6 +50,11 @@ impl Regions {
         // If a later check refuses the slots, the other node retries, and then gets the refusal here.
         if !region.accepts(&request) && region.leads() {
             return reply(Ok(refusal(region, &request)));
+        }
+        if !self.check_users(region, &mut request) {
+            return reply(Err(ForwardError::Refused {
+                reason: UNCONFIRMED_USERS.to_owned(),
+            }));
         }
         let (arrived_ns, db) = (monotonic_ns(), request.db);
         let properties = match BatchProperties::of(&request) {
@@ -131,6 +139,16 @@ impl Regions {
                 reply(replies.map(|replies| region.response_to_reads(&batch.request, replies)));
             });
         }
+    }
+
+    /// False if a write asks for a check of its users, and an acknowledged change of them may be newer. The write is bound to this term,
+    /// so it can only be committed if this node still leads.
+    fn check_users(&self, region: &Region, request: &mut Request) -> bool {
+        if !std::mem::take(&mut request.checks_users) {
+            return true;
+        }
+        let version = std::mem::take(&mut request.users_version);
+        region.is_settled_leader() && self.store.users.version() <= version
     }
 
     /// While a script runs for long: an error for each reply that a request would have.

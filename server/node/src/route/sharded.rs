@@ -13,8 +13,8 @@ use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::proto::command::RaftCmdResponse;
 use storage::shard::Slots;
 
-use super::driver::may_publish;
-use super::sender::{self, Destination, NodeView, SlotRetry};
+use super::driver::{Sender, may_publish};
+use super::sender::{self, Destination, NodeView, Purpose, SlotRetry};
 use super::split::{BatchSplit, RegionBatch, SplitAction};
 use super::{Regions, RouteResult, Target, catalog, is_of_some_commands, routed_command};
 use crate::region::batch::{CommandBatch, response_of};
@@ -150,6 +150,26 @@ impl Regions {
             true => routed_command::slot_of_only(batch, self).map(Destination::Slot),
             false => Ok(Destination::Unsharded),
         }
+    }
+
+    /// Sends a batch of writes to one leader, which executes or refuses it as a whole. [`Failure::Elsewhere`] if it has several slots.
+    pub async fn forward_whole(&self, batch: &CommandBatch) -> RouteResult {
+        let mut to = Destination::Region(FIRST_REGION);
+        if self.is_sharded() {
+            let mut only = None;
+            let is_elsewhere = |call: Call<'_>| !matches!(Reach::of(call), Reach::Slot(slot) if *only.get_or_insert(slot) == slot);
+            if Call::any(&batch.request, is_elsewhere) {
+                return Err(Failure::Elsewhere);
+            }
+            to = Destination::Slot(only);
+        }
+        let mut sender = Sender::new(
+            Cow::Borrowed(batch),
+            Purpose::Commands(Reads::Leader),
+            to,
+            self,
+        );
+        self.send_commands(&mut sender, Reads::Leader).await
     }
 
     /// Runs a batch in a cluster that is not sharded, as far as this node knows.

@@ -40,8 +40,6 @@ pub struct AdminCall {
     pub is_local: bool,
     /// Whether the client uses TLS.
     pub is_tls: bool,
-    /// Whether the call is part of a transaction whose entry has already published the messages.
-    pub is_published: bool,
 }
 
 impl AdminCall {
@@ -57,7 +55,6 @@ impl AdminCall {
             db: session.db,
             is_local: client.address.is_local,
             is_tls: client.address.is_tls,
-            is_published: session.subscriptions.is_within_exec && session.publishes_in_entry,
         }
     }
 

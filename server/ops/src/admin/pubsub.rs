@@ -46,7 +46,7 @@ const fn row(name: &'static str, arity: i32, handler: AdminHandler) -> AdminComm
 
 /// PUBLISH channel message; SPUBLISH shardchannel message
 ///
-/// Outside of a transaction, the messages of a pipeline are published together: see `client::publish`.
+/// A connection publishes the messages of its pipelines and transactions in groups instead: see `client::publish`.
 fn publish(space: Space, call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let message = PubSubMessage {
@@ -55,13 +55,8 @@ fn publish(space: Space, call: AdminCall) -> AdminFuture {
             text: &call.args[2],
             origin: MessageOrigin::Now,
         };
-        let receivers = match call.is_published {
-            true => pubsub::receivers(&call.shared, &message).await,
-            false => pubsub::publish(&call.shared, &[message])
-                .await
-                .map_err(CommandError::reply)?[0],
-        };
-        answer::integer(&call, receivers)
+        let receivers = pubsub::publish(&call.shared, &[message]).await;
+        answer::integer(&call, receivers.map_err(CommandError::reply)?[0])
     })
 }
 

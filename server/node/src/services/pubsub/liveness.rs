@@ -85,15 +85,18 @@ impl PeerLiveness {
         }
     }
 
+    /// Whether the process of a node is known to be gone.
+    pub(super) fn is_gone(&self, store: StoreId) -> bool {
+        let states = self.liveness_state.lock();
+        states.get(&store).is_some_and(PeerLivenessState::is_gone)
+    }
+
     fn is_any_unaware(&self, limit: impl Fn() -> Duration) -> bool {
         let mut unaware = self.unaware.lock();
         unaware.retain(|store, since| {
-            let is_gone = self
-                .liveness_state
-                .lock()
-                .get(store)
-                .is_some_and(PeerLivenessState::is_gone);
-            !is_gone && since.elapsed() < limit() && self.behind.lock().contains_key(store)
+            !self.is_gone(*store)
+                && since.elapsed() < limit()
+                && self.behind.lock().contains_key(store)
         });
         !unaware.is_empty()
     }
@@ -162,6 +165,7 @@ pub fn have_missed(shared: &Shared, origin: MessageOrigin, reason: &str) {
 /// Disconnects the subscribers if a link event shows that they may have missed another node's messages.
 pub fn on_link_event(shared: &Arc<Shared>, store: StoreId, link_event: LinkEvent) {
     let now = Instant::now();
+    shared.pubsub.quiet.withdraw(store);
     let action = (shared.pubsub.liveness.liveness_state.lock().entry(store))
         .or_default()
         .note(link_event, now);

@@ -1,12 +1,13 @@
 //! Pub/Sub across the cluster: a message reaches subscribers on every node.
 //!
-//! PUBLISH puts a message into the mailboxes of this node's subscribers (see [`base::notify::pubsub`]) and sends it to every other node. It
-//! replies once these nodes have reported their numbers of receivers. Nothing enters the Raft log.
+//! PUBLISH puts a message into the mailboxes of this node's subscribers (see [`base::notify::pubsub`]) and sends it to every other node that
+//! may have subscribers. It replies once these nodes have reported their numbers of receivers. Nothing enters the Raft log.
 //!
 //! | file | what it does |
 //! |---|---|
 //! | this one | messages and questions to all nodes |
 //! | `wire` | their encoding; [`crate::rpc`] sends them |
+//! | `quiet` | the nodes without subscribers, which get no messages |
 //! | `arrivals` | where requests of other nodes run |
 //! | `starts` | where in the log a subscription begins |
 //! | `order` | messages that wait for the messages of earlier entries |
@@ -41,6 +42,7 @@ mod arrivals;
 mod liveness;
 mod liveness_state;
 mod order;
+mod quiet;
 mod sequencer;
 mod starts;
 mod wire;
@@ -51,6 +53,7 @@ use std::time::Instant;
 
 use base::notify::pubsub::{Broker, PubSubMessage, Space};
 use storage::ids::StoreId;
+use storage::level::ANNOUNCED_SUBSCRIBERS;
 
 use super::Shared;
 use crate::region::failure::{self, Failure};
@@ -61,6 +64,7 @@ use order::DeliveryCondition;
 pub use arrivals::arrived;
 pub use liveness::{have_missed, on_link_event, others_have_missed};
 pub use order::until_delivered;
+pub use quiet::{Subscribing, announce_subscriber};
 pub use sequencer::{EventSequencer, follow_ends};
 pub use starts::{close_starts, start};
 pub use wire::has_messages;
@@ -74,6 +78,8 @@ pub struct PubSub {
     /// This node's subscriptions.
     pub broker: Arc<Broker>,
     liveness: liveness::PeerLiveness,
+    quiet: quiet::QuietNodes,
+    promises: quiet::Promises,
     arrivals: arrivals::ArrivalQueue,
     order: order::DeliveryOrder,
     /// No leader has told where the last subscription begins. Further ones do not wait for Regions whose leader is not known.
@@ -127,7 +133,25 @@ async fn send(
         return;
     }
     let sent = Instant::now();
-    let answers = ask_others(shared, || wire::messages(messages, after)).await;
+    let mut others = shared.pubsub.liveness.reached(shared.store.others());
+    let generation = shared.pubsub.quiet.skip(&mut others, sent);
+    let question = || {
+        let asks = shared
+            .regions
+            .root()
+            .machine()
+            .has_level(ANNOUNCED_SUBSCRIBERS);
+        wire::messages(messages, after, asks.then_some(shared.store.id))
+    };
+    let answers = ask(shared, &others, question).await;
+    for (store, answer) in &answers {
+        if answer
+            .as_ref()
+            .is_ok_and(|it| it.get(messages.len()) == Some(&1))
+        {
+            shared.pubsub.quiet.note_promise(*store, generation);
+        }
+    }
     for store in add(reached, answers) {
         liveness::missed(shared, store, sent);
     }
@@ -135,12 +159,15 @@ async fn send(
     shared.pubsub.liveness.until_all_are_aware(root).await;
 }
 
-/// How many clients of all nodes a message would reach.
-pub async fn receivers(shared: &Arc<Shared>, message: &PubSubMessage<'_>) -> u64 {
-    let mut receivers = Numbers::from([shared.pubsub.broker.receivers(message)]);
-    let answers = ask_others(shared, || wire::ask_for_receivers(message)).await;
+/// How many clients of all nodes each of these messages would reach.
+pub async fn receivers(shared: &Arc<Shared>, messages: &[PubSubMessage<'_>]) -> Numbers {
+    let mut receivers = messages
+        .iter()
+        .map(|it| shared.pubsub.broker.receivers(it))
+        .collect();
+    let answers = ask_others(shared, || wire::ask_for_receivers(messages)).await;
     add(&mut receivers, answers);
-    receivers[0]
+    receivers
 }
 
 /// How many clients of all nodes have subscribed to each of these names.
@@ -199,14 +226,23 @@ fn add(numbers: &mut Numbers, answers: Vec<(StoreId, Answer<Numbers>)>) -> Vec<S
     silent
 }
 
-/// Asks all other nodes at the same time, except nodes that are known to be unreachable.
+/// Asks all other nodes at the same time, except nodes that are known to be unreachable or quiet.
 async fn ask_others<R>(
     shared: &Arc<Shared>,
     question: impl FnOnce() -> Rpc<R>,
 ) -> Vec<(StoreId, Answer<R>)> {
-    let others = shared.pubsub.liveness.reached(shared.store.others());
+    let mut others = shared.pubsub.liveness.reached(shared.store.others());
+    shared.pubsub.quiet.skip(&mut others, Instant::now());
+    ask(shared, &others, question).await
+}
+
+async fn ask<R>(
+    shared: &Shared,
+    others: &[StoreId],
+    question: impl FnOnce() -> Rpc<R>,
+) -> Vec<(StoreId, Answer<R>)> {
     if others.is_empty() {
         return Vec::new();
     }
-    question().call_each(&shared.store, &others, None).await
+    question().call_each(&shared.store, others, None).await
 }

@@ -10,6 +10,8 @@
 //! | `newest` | the index of an entry at least as new as all answered ones, in the request's Region; more in a sharded cluster (`starts`) |
 //! | `subscribers` space [name …] | for each name the number of subscribers |
 //! | `names` space [pattern] | names with subscribers |
+//! | `quiet` node | 1 if this node promises that node an announcement of its next subscriber, else 0 (`quiet`) |
+//! | `listens` node | how many microseconds ago a message was last withheld from that node, if any was. It is no longer quiet |
 //! | `missed` | nothing: the clients of this node have missed messages of the sender |
 //!
 //! Numbers are `u64`, little endian. A space is a byte.
@@ -23,8 +25,8 @@ use state_machine::{QuestionKind, RequestKind, framing};
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
 use storage::proto::command::{RaftCmdResponse, Request};
 
-use super::liveness;
 use super::order::{self, DeliveryCondition};
+use super::{liveness, quiet};
 use crate::rpc::marks::{Numbers, PUBSUB, PUBSUB_NAMES};
 use crate::rpc::{self, Rpc};
 use crate::services::Shared;
@@ -38,9 +40,16 @@ const RECEIVERS: &[u8] = b"receivers";
 const NEWEST: &[u8] = b"newest";
 const SUBSCRIBERS: &[u8] = b"subscribers";
 const NAMES: &[u8] = b"names";
+const QUIET: &[u8] = b"quiet";
+const LISTENS: &[u8] = b"listens";
 const MISSED: &[u8] = b"missed";
 
-pub(super) fn messages(messages: &[PubSubMessage<'_>], after: &DeliveryCondition) -> Rpc<Numbers> {
+/// With a `publisher`, the answer also says whether the other node is quiet.
+pub(super) fn messages(
+    messages: &[PubSubMessage<'_>],
+    after: &DeliveryCondition,
+    publisher: Option<StoreId>,
+) -> Rpc<Numbers> {
     let mut commands = BytesMut::new();
     if let Some(origin) = after.origin {
         framing::push(&mut commands, &[FROM, &origin.get().to_le_bytes()]);
@@ -66,15 +75,32 @@ pub(super) fn messages(messages: &[PubSubMessage<'_>], after: &DeliveryCondition
         };
         framing::push(&mut commands, &[name, message.channel, message.text]);
     }
+    if let Some(publisher) = publisher {
+        framing::push(&mut commands, &[QUIET, &publisher.get().to_le_bytes()]);
+    }
+    question(commands)
+}
+
+fn question(commands: BytesMut) -> Rpc<Numbers> {
     PUBSUB.with(Request {
         commands: commands.freeze(),
         ..Request::default()
     })
 }
 
-pub(super) fn ask_for_receivers(message: &PubSubMessage<'_>) -> Rpc<Numbers> {
-    let args = [RECEIVERS, &[message.space as u8], message.channel];
-    PUBSUB.with(rpc::commands(&[&args]))
+pub(super) fn announcement(from: StoreId) -> Rpc<Numbers> {
+    PUBSUB.with(rpc::commands(&[&[LISTENS, &from.get().to_le_bytes()]]))
+}
+
+pub(super) fn ask_for_receivers(messages: &[PubSubMessage<'_>]) -> Rpc<Numbers> {
+    let mut commands = BytesMut::new();
+    for message in messages {
+        framing::push(
+            &mut commands,
+            &[RECEIVERS, &[message.space as u8], message.channel],
+        );
+    }
+    question(commands)
 }
 
 pub(super) fn ask_for_newest(region: RegionId) -> Rpc<Numbers> {
@@ -198,6 +224,13 @@ fn run(shared: &Arc<Shared>, args: &[&[u8]], header: &mut MessageHeader, answer:
                 }
             }
         }
+        [QUIET, store] => {
+            answer.push(quiet::promise(shared, StoreId(number(store)), header.arrived).into())
+        }
+        [LISTENS, store] => {
+            let withheld = shared.pubsub.quiet.withdraw(StoreId(number(store)));
+            answer.extend(withheld.map(|at| at.elapsed().as_micros() as u64));
+        }
         [MISSED] => {
             let reason = "another node could not forward all messages";
             liveness::have_missed(shared, MessageOrigin::Now, reason);
@@ -224,9 +257,10 @@ mod tests {
         let names = ask_for_names(Space::Patterns, None);
         assert!(BatchProperties::of(&names.request(StoreId(1))).is_err());
         for question in [
-            messages(&[message], &DeliveryCondition::default()),
-            messages(&[message], &after),
-            ask_for_receivers(&message),
+            messages(&[message], &DeliveryCondition::default(), None),
+            messages(&[message], &after, Some(StoreId(1))),
+            announcement(StoreId(1)),
+            ask_for_receivers(&[message]),
             ask_for_newest(FIRST_REGION),
             ask_for_subscribers(Space::Channels, &[b"c"]),
             missed(),

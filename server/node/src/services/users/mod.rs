@@ -8,7 +8,8 @@
 //! the change waits that long. A node without the lease asks again before it runs a data command. It fetches the users themselves, so a
 //! node that is far behind in the log still serves its clients. The response also carries the pause ([`crate::store::pause`]).
 //!
-//! **With `read-leases no`** an answer counts only for the requests that had arrived before the question left.
+//! **With `read-leases no`** an answer counts only for the requests that had arrived before the question left. Most commands
+//! at a follower do not wait for it (`client::unconfirmed`).
 //!
 //! **If the Root's leader is missing or slow,** any Region with slots renews the lease: a change is acknowledged only once all have it.
 //!

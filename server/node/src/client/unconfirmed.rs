@@ -1,0 +1,103 @@
+//! With `read-leases no`, a follower must confirm its users for each request. It does that together with the commands, not before them.
+//!
+//! Reads run while the leader is asked, and their replies count only if nothing has changed. Writes carry the version of the users that
+//! has allowed them, and the leader refuses them if it knows a newer one. In every other case the commands take the usual way afterwards.
+
+use base::session::{Multi, Reads, ReplyMode};
+use futures_util::future::join;
+use smallvec::SmallVec;
+use storage::level::CHECKED_USERS;
+
+use super::builder;
+use super::dispatch::{Dispatch, gate};
+use super::runner::PipelineRunner;
+use crate::region::batch::{CommandBatch, MAX_BATCH_BYTES};
+use crate::region::failure::{Failure, Refusal};
+use crate::route::RouteResult;
+use crate::services::{request_memory, users};
+
+impl PipelineRunner<'_> {
+    /// Runs the batch that begins at `at`, although the users may not be current. Returns the next position, or `None` if nothing has run.
+    pub(super) async fn run_unconfirmed(&mut self, at: usize) -> Option<usize> {
+        let shared = self.shared;
+        let version = shared.store.users.version();
+        if !self.may_run_unconfirmed() {
+            return None;
+        }
+        let Dispatch::Data(first) = gate(shared, self.session, self.pipeline.args(at)) else {
+            return None;
+        };
+        let mut ids = SmallVec::new();
+        let (builder, _) = self.batch(at, &[first], &mut ids);
+        let (in_window, mut batch) = (builder.in_window, builder.finish(self.session));
+        batch.request.may_stop_early = true;
+        if batch.request.commands.len() > MAX_BATCH_BYTES
+            || !builder::are_ordinary(&shared.regions, &batch)
+        {
+            return None;
+        }
+        let reads_only = batch.reads_only();
+        let ran = match reads_only {
+            true => self.read_while_confirming(&batch, version).await?,
+            false => self.write_with_version(batch, version, at).await?,
+        };
+        if let (Ok(response), false) = (&ran, reads_only) {
+            self.session.window.learn(in_window, response.replies.len());
+        }
+        let next = self.finish_batch(ran, &ids, reads_only, at);
+        self.show_requests(at..next);
+        Some(next)
+    }
+
+    fn may_run_unconfirmed(&self) -> bool {
+        let (shared, session) = (self.shared, &*self.session);
+        matches!(session.multi, Multi::No)
+            && matches!(session.reads(), Reads::Leader)
+            && session.reply == ReplyMode::On
+            && session.tracks.mode.is_none()
+            && session.subscriptions.is_empty()
+            && !session.login.is_outdated(&shared.store.users)
+            && shared.regions.root().level() >= CHECKED_USERS
+    }
+
+    async fn read_while_confirming(
+        &self,
+        batch: &CommandBatch,
+        version: u64,
+    ) -> Option<RouteResult> {
+        let shared = self.shared;
+        // The leader's one barrier serves both the users and the reads.
+        if shared.regions.root().leads() && !shared.regions.is_sharded() {
+            return None;
+        }
+        let (is_confirmed, ran) = join(
+            users::try_confirm(shared),
+            shared.regions.run(batch, Reads::Leader),
+        )
+        .await;
+        let is_unchanged =
+            shared.store.users.version() == version && shared.store.pause.mode().is_none();
+        // An error reveals no data, and another attempt would wait for a leader again.
+        ((is_confirmed && is_unchanged) || ran.is_err()).then_some(ran)
+    }
+
+    async fn write_with_version(
+        &self,
+        mut batch: CommandBatch,
+        version: u64,
+        at: usize,
+    ) -> Option<RouteResult> {
+        (batch.request.checks_users, batch.request.users_version) = (true, version);
+        let _permit = request_memory::to_write(self.shared, &batch).await;
+        if !self.begin_write(at..at + batch.properties.commands) {
+            return None;
+        }
+        let ran = self.shared.regions.forward_whole(&batch).await;
+        self.session.client.note_writing(false);
+        matches!(
+            ran,
+            Ok(_) | Err(Failure::Unknown | Failure::Refused(Refusal::NoLeader(_)))
+        )
+        .then_some(ran)
+    }
+}
