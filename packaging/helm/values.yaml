@@ -50,10 +50,13 @@ auth:
   # Users and their rules, such as `shop: "~shop:* +@all -@dangerous"`. The Secret has their passwords.
   users: {}
 
+# Encrypts the links between nodes, without certificates. `new` does so on new volumes. Set true once all pods run version 0.13 or later.
+encryptNodes: new
+
 tls:
   # Serves TLS on port 6380.
   enabled: false
-  # Also closes port 6379, and encrypts the links between nodes.
+  # Also closes port 6379, and makes the nodes check each other's certificates.
   only: true
   # Whether clients need a certificate.
   authClients: false

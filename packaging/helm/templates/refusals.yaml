@@ -68,6 +68,8 @@
   "requirepass|cluster-secret(-file)?|user|aclfile" "Use the values of auth"
   "tls-(port|cluster|cert-file|key-file|ca-cert-file)" "Use the values of tls"
   "backup-(url|role|key-file)" "Use the values of backup"
+  "cluster-encryption" "Use encryptNodes"
+  "metrics-tls" "Remove it"
   "include" "Use configSecret"
   "memory-only" "Use kind"
   "sharding" "Use mode"

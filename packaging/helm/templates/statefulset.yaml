@@ -110,6 +110,8 @@ spec:
               value: {{ $name }}
             {{- end }}
             - {name: TINYKV_SELF_REPAIR, value: "yes"}
+            {{- $encrypts := .Values.encryptNodes }}
+            - {name: TINYKV_CLUSTER_ENCRYPTION, value: {{ if kindIs "bool" $encrypts }}{{ ternary "yes" "no" $encrypts | quote }}{{ else }}new{{ end }}}
             # The initial members. Never change the list after the first start. Further pods join by themselves.
             - name: TINYKV_HOSTS
               value: >-

@@ -164,6 +164,11 @@ def test_values_become_directives(tmp_path: Path, values: str, directives: str) 
     assert "command line: " not in run(os.environ["TINYKV_BIN"], "--backup", "list", *directives.split(), fails=True)
 
 
+@pytest.mark.parametrize(("options", "value"), [([], "new"), (["--set=encryptNodes=true"], "yes"), (["--set=encryptNodes=false"], "no")])
+def test_links_are_encrypted_on_new_volumes_by_default(options: list[str], value: str) -> None:
+    assert {"name": "TINYKV_CLUSTER_ENCRYPTION", "value": value} in server(render(*options))["env"]
+
+
 def test_the_server_names_a_wrong_directive_as_the_hook_expects() -> None:
     assert "command line: " in run(os.environ["TINYKV_BIN"], "--backup", "list", "--maxclient", "5", fails=True)
 

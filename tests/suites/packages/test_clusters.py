@@ -81,6 +81,25 @@ def test_a_container_with_a_truncated_log_repairs_itself(engine: Engine) -> None
     assert (volume / "damaged/kv").is_dir()
 
 
+def test_only_a_new_volume_turns_encryption_on(engine: Engine) -> None:
+    cluster = Cluster(engine)
+    old, new, _ = cluster.nodes
+    cluster.check_data()
+    engine.stop(old)
+    for node in (old, new):
+        node.environment = node.environment | {"TINYKV_CLUSTER_ENCRYPTION": "new"}
+    cluster.start(old)
+    cluster.await_voters()
+    cluster.lose_volume(new)
+    cluster.start(new)
+    cluster.await_voters()
+    engine.stop(new)
+    cluster.start(new)
+    cluster.await_voters()
+    assert ["yes" in str(ask(node, "CONFIG", "GET", "cluster-encryption")) for node in (old, new)] == [False, True]
+    cluster.check_data()
+
+
 def test_a_survivor_keeps_its_data_beside_a_second_cluster(engine: Engine) -> None:
     cluster = Cluster(engine)
     cluster.check_data()
