@@ -80,7 +80,9 @@ pub(super) fn is_within_limit(server: &Server, least_percent: u64) {
 
 #[test]
 fn a_cache_exceeds_its_memory_and_keeps_keys_read_on_any_node() {
-    let mut cluster = Cluster::start(&PATIENT);
+    // A follower takes up to a second to notice a new policy, and reports few reads until then.
+    let options = [&PATIENT[..], &["--maxmemory-policy", "allkeys-lru"]].concat();
+    let mut cluster = Cluster::start(&options);
     ok(&cluster.nodes[0], &format!("RAFT.CLUSTER SET {CACHE}"));
     shows(&cluster.nodes[0], "INFO raft", "raft_is_cache:1");
     let leader = cluster.leader(None);

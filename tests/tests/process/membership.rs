@@ -367,8 +367,11 @@ fn the_leader_is_removed_by_one_command() {
             .contains("one more failure stops the cluster")
             .then_some(())
     });
-    let reported = error(&mut first.client(), &["GET", "key"]);
-    assert!(reported.contains("no longer a member"), "{reported}");
+    // If it has missed the commit of its removal, the leader still answers it for a moment.
+    until("the removed node refuses clients", || {
+        let reply = first.client().text(&["EXISTS", "key"]);
+        reply.contains("no longer a member").then_some(())
+    });
     // Asked of another node, the leader goes as well.
     let leader = if wait_for_leader(&[&second, &third]) == 0 {
         "2"
