@@ -269,8 +269,8 @@ impl AuthRefusal {
                 "wrong cluster secret: check that cluster-secret, or cluster-secret-file, is the same on all nodes"
             }
             Self::Unencrypted => {
-                "links between nodes are encrypted here (cluster-encryption yes): the connecting node retries with encryption, which \
-                 needs version 0.13 or later"
+                "links between nodes are encrypted here (cluster-encryption yes): the connecting node retries with encryption, unless \
+                 its version is older than 0.13"
             }
             Self::NoCertificate => {
                 "links between nodes use TLS here: give tls-cert-file, tls-key-file, tls-ca-cert-file and tls-cluster yes"

@@ -28,7 +28,7 @@ use crate::socket::LinkSocket;
 #[derive(Debug, Error)]
 pub(crate) enum LinkError {
     #[error("{0}")]
-    Io(#[from] io::Error),
+    Io(io::Error),
     #[error("{0}")]
     Frame(#[from] FrameError),
     #[error("the peer closed the connection")]
@@ -45,6 +45,16 @@ pub(crate) enum LinkError {
     Shutdown,
     #[error("{0}")]
     Snapshot(String),
+}
+
+impl From<io::Error> for LinkError {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            // TLS reports a connection that ends without its closing alert in this way. Frames have lengths, so none can be cut unnoticed.
+            io::ErrorKind::UnexpectedEof => Self::Closed,
+            _ => Self::Io(error),
+        }
+    }
 }
 
 /// What [`Connection::step`] did.
