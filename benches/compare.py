@@ -25,6 +25,7 @@ PARTS: dict[str, Callable[[Session, Plan], Mapping[str, object]]] = {
     "read_leases": read_leases,
     "cache": workloads.as_cache,
     "memory_only": workloads.as_memory_only,
+    "sharded_cache": workloads.as_sharded_cache,
     "store": workloads.as_store,
     "idle": cluster.idle,
     "minority": cluster.minority,
@@ -51,6 +52,7 @@ def parse_arguments() -> argparse.Namespace:
     parts.add_argument("--cache", action="store_true", help="workloads of applications on three nodes, beside no persistence")
     parts.add_argument("--store", action="store_true", help="the same workloads, and all servers sync each write")
     parts.add_argument("--memory-only", action="store_true", help="the same workloads, and TinyKV has memory-only")
+    parts.add_argument("--sharded-cache", action="store_true", help="the same with three shards, beside a Redis Cluster")
     parts.add_argument("--idle", action="store_true", help="the CPU time of one node and of three without clients")
     parts.add_argument("--minority", action="store_true", help="three nodes, and the same without one follower")
     parts.add_argument("--delay", action="store_true", help="three nodes that are a millisecond apart")

@@ -10,7 +10,6 @@ builds.py compares one Region with an earlier build.
 
 import math
 import time
-from binascii import crc_hqx
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -24,7 +23,7 @@ from comparison.data import ELEMENT, NUMBER, VALUE, strings_in_bulk
 from comparison.redis_benchmark import Benchmark
 from comparison.servers import Group, Server, until
 from comparison.session import Session, arguments, start
-from comparison.sharded import LOOK_SECONDS, Span, cluster, order
+from comparison.sharded import LOOK_SECONDS, Span, cluster, order, slot_of
 from comparison.tables import print_comparison, print_head, print_row, print_title, say
 from comparison.turns import rotations
 
@@ -135,7 +134,7 @@ def writers(server: Server, slots: Sequence[int]) -> Iterator[list[list[Span]]]:
                 client.call("SET", key, VALUE)
                 spans.append(Span(began, time.monotonic()))
 
-    keys = [next(b"%d" % number for number in count() if crc_hqx(b"%d" % number, 0) % SLOTS == slot) for slot in slots]
+    keys = [next(b"%d" % number for number in count() if slot_of(b"%d" % number) == slot) for slot in slots]
     waits: list[list[Span]] = [[] for _ in slots]
     with ThreadPoolExecutor(len(slots)) as pool:
         results = pool.map(write, keys, waits)

@@ -329,6 +329,7 @@ impl Node {
             kv,
             answers: Arc::default(),
         };
+        node.peer.start(&node.machine, Now::read());
         node.run();
         assert!(
             node.peer.is_leader_and_applied(),

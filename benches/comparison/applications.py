@@ -33,7 +33,10 @@ class Workload:
     operation: Callable[[int], Commands]
     # The commands that run before the measurement.
     preparation: Callable[[], Commands] = list
-    directives: tuple[str, ...] = ()
+    # The size of the cache, if it is to evict keys.
+    maxmemory_mb: int = 0
+    # A command or transaction has keys in several slots, which Redis Cluster refuses.
+    crosses_slots: bool = False
 
 
 def _value(length: int) -> bytes:
@@ -97,19 +100,17 @@ def _score(_: int) -> Commands:
     return [("ZINCRBY", "board", _below(100), player), ("ZREVRANK", "board", player), ("ZREVRANGE", "board", 0, 9, "WITHSCORES")]
 
 
-EVICTS = ("--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru")
-
 WORKLOADS = {
     "set-1k-ex": Workload(100_000, 16, lambda _: _store(CACHED_KEYS, 1000)),
     "set-16k": Workload(16_000, 4, lambda _: _store(4000, 16_000)),
     "cache-9-to-1": Workload(40_000, 1, _mostly_read, lambda: _strings(CACHED_KEYS, 500)),
-    "evicting-set-1k": Workload(200_000, 16, lambda number: [("SET", f"k:{number}", _value(1000))], directives=EVICTS),
+    "evicting-set-1k": Workload(200_000, 16, lambda number: [("SET", f"k:{number}", _value(1000))], maxmemory_mb=64),
     "short-lived-keys": Workload(200_000, 16, lambda number: [("SET", f"k:{number}", _value(100), "PX", 500)]),
     "session-touch": Workload(100_000, 8, _touch_session, lambda: _strings(SESSIONS, 2000)),
     "hash-session": Workload(50_000, 4, _touch_hash, _hashes),
-    "tagged-cache": Workload(40_000, 4, _store_with_tags),
+    "tagged-cache": Workload(40_000, 4, _store_with_tags, crosses_slots=True),
     "lua-counter": Workload(100_000, 8, lambda _: [_call(COUNT, f"l:{_below(10_000)}", 60_000)], lambda: [("SCRIPT", "LOAD", COUNT)]),
     "lock-unlock": Workload(60_000, 4, _lock_and_unlock, lambda: [("SCRIPT", "LOAD", RELEASE)]),
-    "reliable-queue": Workload(80_000, 4, _pass_job),
+    "reliable-queue": Workload(80_000, 4, _pass_job, crosses_slots=True),
     "leaderboard": Workload(60_000, 4, _score, _players),
 }

@@ -102,21 +102,22 @@ class Launcher:
             yield group
 
     @contextmanager
-    def redis_cluster(self, contender: Contender) -> Iterator[Group]:
-        """A cluster of Redis or Valkey: three masters, and then a replica of each."""
+    def redis_cluster(self, contender: Contender, copies: int = 2, directives: Sequence[str] = ()) -> Iterator[Group]:
+        """A cluster of Redis or Valkey: three masters, and then their replicas. Each master counts as one of its `copies`."""
         with self._group() as group:
-            for _ in range(2 * NODES):
-                node = self._add(group, contender, [*CLUSTER_ENABLED, *SYNC_AT_ONCE])
+            for _ in range(copies * NODES):
+                node = self._add(group, contender, [*CLUSTER_ENABLED, *SYNC_AT_ONCE, *directives])
                 node.wait_until_ready()
                 node.call("CLUSTER", "MEET", "127.0.0.1", group.leader.port)
-            for nth, (master, replica) in enumerate(zip(group.servers[:NODES], group.servers[NODES:], strict=True)):
+            for nth, master in enumerate(group.servers[:NODES]):
                 master.call("CLUSTER", "ADDSLOTSRANGE", nth * SLOTS // NODES, (nth + 1) * SLOTS // NODES - 1)
                 with master.connect() as client:
-                    follow = partial(replica.call, "CLUSTER", "REPLICATE", client.string("CLUSTER", "MYID").decode())
-                until("the replica knows its master", follow, pause_seconds=0.05)
-                until("it follows", partial(follows, replica), pause_seconds=0.05)
+                    name = client.string("CLUSTER", "MYID").decode()
+                for replica in group.servers[NODES + nth :: NODES]:
+                    until("the replica knows its master", partial(replica.call, "CLUSTER", "REPLICATE", name), pause_seconds=0.05)
+                    until("it follows", partial(follows, replica), pause_seconds=0.05)
             for node in group.servers:
-                until("the node knows all slots", partial(_knows_all_slots, node), pause_seconds=0.05)
+                until("the node knows all slots", partial(_knows_all_slots, node, (copies - 1) * NODES), pause_seconds=0.05)
             yield group
 
     @contextmanager
@@ -171,9 +172,9 @@ class Launcher:
                 proxy.close()
 
 
-def _knows_all_slots(node: Server) -> bool:
+def _knows_all_slots(node: Server, replicas: int) -> bool:
     with node.connect() as client:
-        return b"cluster_state:ok" in client.string("CLUSTER", "INFO") and client.string("CLUSTER", "NODES").count(b"slave") == NODES
+        return b"cluster_state:ok" in client.string("CLUSTER", "INFO") and client.string("CLUSTER", "NODES").count(b"slave") == replicas
 
 
 def follows(replica: Server) -> bool:

@@ -1,12 +1,14 @@
 """Sharded clusters, and orders to them."""
 
 import time
+from binascii import crc_hqx
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from typing import Any, cast
 
-from .launcher import NODES
-from .servers import Group, until
+from .launcher import NODES, SLOTS
+from .servers import Group, Server, until
 from .session import Session
 
 # Between two looks at whether an order is carried out.
@@ -26,6 +28,18 @@ class Span:
     def ms(self) -> float:
         """Its length."""
         return (self.ended - self.began) * 1e3
+
+
+def slot_of(key: bytes) -> int:
+    """The slot of a key without a hash tag."""
+    return crc_hqx(key, 0) % SLOTS
+
+
+def masters(group: Group) -> list[Server]:
+    """The server to which a cluster client sends the commands of each slot."""
+    by_port = {server.port: server for server in group.servers}
+    ranges = sorted(cast("list[Any]", group.leader.call("CLUSTER", "SLOTS")), key=lambda row: row[0])
+    return [by_port[master[1]] for first, last, master, *_ in ranges for _ in range(first, last + 1)]
 
 
 def order(group: Group, *words: str | int) -> Span:

@@ -75,6 +75,8 @@ enum Outcome {
 struct Operation {
     form: Form,
     began_ns: u64,
+    /// The logs that it appends to, as far as they are known in advance.
+    targets: Vec<u64>,
     outcome: Outcome,
 }
 
@@ -85,6 +87,8 @@ pub struct History {
     operations: Vec<Operation>,
     /// Acknowledged writes may be lost. They must still be whole or absent.
     pub may_lose_writes: bool,
+    /// The logs that `memory-only` has emptied, each with the last time of that. A transaction may lack its part in them.
+    emptied: BTreeMap<u64, u64>,
 }
 
 impl Form {
@@ -195,7 +199,19 @@ impl History {
             prefix,
             operations: Vec::new(),
             may_lose_writes: false,
+            emptied: BTreeMap::new(),
         }
+    }
+
+    /// Records that the logs whose keys pass `is_lost` were emptied at `now_ns`.
+    pub fn note_loss(&mut self, is_lost: impl Fn(&str) -> bool, now_ns: u64) {
+        let logs = (0..LOGS).filter(|log| is_lost(&format!("{}{log}", self.prefix)));
+        self.emptied.extend(logs.map(|log| (log, now_ns)));
+    }
+
+    /// Whether some writes may be missing, so that new logs would be checked more strictly.
+    pub fn has_losses(&self) -> bool {
+        self.may_lose_writes || !self.emptied.is_empty()
     }
 
     /// Draws a transaction that is sent at `now_ns`. `below` draws a number. Its outcome is unknown until [`Self::end`].
@@ -206,6 +222,10 @@ impl History {
         self.operations.push(Operation {
             form,
             began_ns: now_ns,
+            targets: match form {
+                Form::Straying => vec![logs[0] & !1],
+                _ => logs[..form.appends()].to_vec(),
+            },
             outcome: Outcome::Unknown,
         });
         Transaction {
@@ -267,6 +287,7 @@ impl History {
     pub fn check(&self, replies: &[Frame]) -> Result<(), String> {
         let logs: Vec<_> = replies.iter().map(ids_of).collect();
         let places = self.check_whole(&logs)?;
+        self.check_emptied(&logs)?;
         if self.may_lose_writes {
             return Ok(());
         }
@@ -278,11 +299,13 @@ impl History {
             let Outcome::Done { seen, .. } = &operation.outcome else {
                 continue;
             };
+            let mut seen = seen.clone();
+            seen.retain(|it| !self.emptied.contains_key(&it.log));
             for Seen {
                 log,
                 length,
                 has_appended,
-            } in seen
+            } in &seen
             {
                 let (before, behind) =
                     logs[*log as usize]
@@ -296,7 +319,7 @@ impl History {
                     ));
                 }
                 if operation.form == Form::Mget {
-                    check_not_in_part(seen, before, &places)?;
+                    check_not_in_part(&seen, before, &places)?;
                     continue;
                 }
                 before
@@ -318,6 +341,17 @@ impl History {
         })
     }
 
+    /// Checks that an emptied log has no write that was acknowledged before.
+    fn check_emptied(&self, logs: &[Vec<usize>]) -> Result<(), String> {
+        for (log, emptied_ns) in &self.emptied {
+            let is_older = |id: &&usize| matches!(self.operations[**id].outcome, Outcome::Done { ended_ns, .. } if ended_ns < *emptied_ns);
+            if let Some(id) = logs[*log as usize].iter().find(is_older) {
+                return Err(format!("a lost key has returned: log {log} has {id}"));
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that these logs have all writes of each transaction, or none. Returns the places of the writes.
     fn check_whole(&self, logs: &[Vec<usize>]) -> Result<Places, String> {
         let mut places = Places::new();
@@ -333,7 +367,17 @@ impl History {
                     "a refused transaction has written: {id} is at {found:?}"
                 ));
             }
-            if found.len() != operation.form.appends() {
+            let is_explained = |log: &u64| {
+                self.emptied.contains_key(log) || found.iter().any(|(other, _)| other == log)
+            };
+            let is_whole = match self.emptied.is_empty() {
+                true => found.len() == operation.form.appends(),
+                false => {
+                    found.len() <= operation.form.appends()
+                        && operation.targets.iter().all(is_explained)
+                }
+            };
+            if !is_whole {
                 return Err(format!(
                     "a transaction is not whole: {id} is at {found:?}: {operation:?}"
                 ));

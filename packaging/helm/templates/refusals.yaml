@@ -30,8 +30,8 @@
 {{- if eq (int .replicas) 2 }}
   {{- fail "Two nodes stop when either one fails. Set replicas to 1, or to 3 or more." }}
 {{- end }}
-{{- if and (eq .kind "cache") (or (ne .mode "unsharded") .backup.url) }}
-  {{- fail "kind=cache has no keys on disk, which shards and backups need. Use kind=sessions with config.maxmemory-policy=allkeys-lru." }}
+{{- if and (eq .kind "cache") .backup.url }}
+  {{- fail "kind=cache has no keys on disk, which backups need. Use kind=sessions with config.maxmemory-policy=allkeys-lru." }}
 {{- end }}
 {{- if and .auth.password .auth.existingSecret }}
   {{- fail "Set only one of auth.password and auth.existingSecret." }}

@@ -49,9 +49,9 @@
 //!
 //! # The life of a Peer
 //!
-//! `Peer::new` takes an opened `PeerStorage`. A driver calls `tick`, `step`, `propose_raft_command`, `read_index` and `on_applied` in any
-//! order, and then `handle_raft_ready`. These calls continue while a write of the log is in flight. Only one thread at a time may drive a
-//! Peer.
+//! `Peer::new` takes an opened `PeerStorage`, and `start` its machine. A driver calls `tick`, `step`, `propose_raft_command`, `read_index`
+//! and `on_applied` in any order, and then `handle_raft_ready`. These calls continue while a write of the log is in flight. Only one thread
+//! at a time may drive a Peer.
 //!
 //! A Peer does no I/O, and uses no clock or thread. It receives the time as [`clock::Now`], and leaves its writes to the [`LogWriter`].
 //! Messages, apply tasks, reads of old entries and the steps of a snapshot's installation leave through [`Outbox`].

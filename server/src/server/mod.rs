@@ -156,7 +156,7 @@ fn begin_upkeep(shared: &Arc<Shared>) {
     tokio::spawn(repair::report_damaged_data(Arc::clone(shared)));
     tokio::spawn(events::serve(Arc::clone(shared)));
     tokio::spawn(defrag::run(Arc::clone(shared)));
-    tokio::spawn(resets::close_script_clients(Arc::clone(shared)));
+    tokio::spawn(resets::follow(Arc::clone(shared)));
     tokio::spawn(shared.regions.clone().coordinate());
     tokio::spawn(settings::follow(Arc::clone(shared)));
     tokio::spawn(settings::compare(Arc::clone(shared)));

@@ -211,7 +211,6 @@ pub(super) fn first_dataset(
 pub(super) fn check_memory_only(settings: &Settings, root: &Dataset) -> anyhow::Result<()> {
     let maxdisk = root.catalog().settings().values.get("maxdisk");
     let conflicts = [
-        (root.shard().is_sharded(), "is sharded", "RAFT.SHARD OFF"),
         (
             root.primary().is_some(),
             "copies a primary",

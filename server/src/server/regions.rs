@@ -245,8 +245,13 @@ impl ManagedRegions {
         );
         let mut replica = None;
         if recovery_source.replica_id > 0 {
-            if self.running.contains_key(&lost) {
+            if let Some(region) = self.shared.regions.get(lost) {
                 tracing::info!("copying what is left of Region {lost}");
+                // The copy is made from the disk, so `memory-only` must save the keys first.
+                tokio::runtime::Handle::current().block_on(async {
+                    std::mem::forget(region.save_keys().await);
+                    region.checkpoint().await
+                })?;
             }
             self.halt(lost);
             let kv = self.engines.get(&lost).context("its data is missing")?;

@@ -52,35 +52,48 @@ pub(super) async fn until_requested(shared: &Shared) -> anyhow::Result<StopMode>
         .each()
         .iter()
         .for_each(|region| region.begin_to_stop());
-    let root = shared.regions.root();
-    if how == StopMode::Now || !settings.memory_only || root.is_witness() {
+    if how == StopMode::Now || !settings.memory_only {
         return Ok(how);
     }
-    let saved = async {
-        // A save would abandon the snapshot from memory that the other nodes wait for.
-        until_copied(root).await;
-        if let Err(reason) = root.check_room_for_keys() {
-            return tracing::warn!(
-                "{reason}. This node stops without them, and gets them from another node when it starts again"
-            );
-        }
-        // They must stay saved until the process ends.
-        std::mem::forget(root.save_keys().await);
-        if root.checkpoint().await.is_ok() && !root.is_witness() {
-            tracing::info!("all keys are saved");
-        }
-        until_copied(root).await;
-    };
+    let mut regions = shared.regions.each().to_vec();
+    regions.retain(|region| !region.is_witness());
+    if regions.is_empty() {
+        return Ok(how);
+    }
     Ok(tokio::select! {
-        () = saved => how,
+        () = save_keys(shared, &regions) => how,
         () = report_saving(shared) => StopMode::Now,
-        never = supervisor::report_progress(&settings, || Some(progress(root))) => match never {},
+        never = supervisor::report_progress(&settings, || Some(progress(shared))) => match never {},
         _ = stop.wait_for(|stop| *stop == StopMode::Now) => StopMode::Now,
     })
 }
 
-async fn until_copied(region: &Region) {
-    while has_only_copy(region) {
+/// Writes the keys of these replicas to disk, if they fit.
+async fn save_keys(shared: &Shared, regions: &[Arc<Region>]) {
+    // A save would abandon the snapshot from memory that the other nodes wait for.
+    until_copied(shared).await;
+    if let Err(reason) = shared.regions.check_room_for_keys() {
+        return tracing::warn!(
+            "{reason}. This node stops without them, and gets them from another node when it starts again"
+        );
+    }
+    let saves = regions.iter().map(|region| {
+        Arc::clone(region).until_ended(async {
+            // They must stay saved until the process ends.
+            std::mem::forget(region.save_keys().await);
+            // If it fails, the last checkpoint warns.
+            let _ = region.checkpoint().await;
+        })
+    });
+    join_all(saves).await;
+    if shared.regions.memory_only().keys == KeyState::Disk {
+        tracing::info!("all keys are saved");
+    }
+    until_copied(shared).await;
+}
+
+async fn until_copied(shared: &Shared) {
+    while shared.regions.any(has_only_copy) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -95,10 +108,10 @@ fn has_only_copy(region: &Region) -> bool {
             .any(|it| it.voter && it.active && it.snapshot)
 }
 
-fn progress(region: &Region) -> String {
-    let percent = match region.memory_only().keys {
+fn progress(shared: &Shared) -> String {
+    let percent = match shared.regions.memory_only().keys {
         KeyState::Saving { percent } => percent.min(99),
-        KeyState::Disk | KeyState::Memory if has_only_copy(region) => {
+        KeyState::Disk | KeyState::Memory if shared.regions.any(has_only_copy) => {
             return "sending the keys to another node before the stop".to_owned();
         }
         KeyState::Disk => 99,
@@ -111,10 +124,7 @@ fn progress(region: &Region) -> String {
 async fn report_saving(shared: &Shared) {
     let mut without_room = 0;
     while without_room < MOST_REPORTS_WITHOUT_ROOM {
-        tracing::info!(
-            "{}. SHUTDOWN NOSAVE skips it",
-            progress(shared.regions.root())
-        );
+        tracing::info!("{}. SHUTDOWN NOSAVE skips it", progress(shared));
         tokio::time::sleep(PROGRESS_INTERVAL).await;
         without_room += u32::from(shared.store.reserve.headroom_bytes() == 0);
     }

@@ -1,25 +1,37 @@
-//! With `memory-only`, functions and the definitions of search indexes survive the loss of the keys.
+//! What a witness executes, so that the catalog and the state of sharding survive the loss of the keys.
 //!
-//! A request that changes them is marked, and stored whole. A witness executes just those commands. It cannot know whether a WATCH has
-//! stopped their transaction, or what a script has done, so witnesses may differ from the other replicas. A Reset therefore carries the
-//! definitions of the leader that proposes it, and all replicas adopt them.
+//! Such requests are stored whole. In a sharded cluster their effects do not depend on keys, so a witness executes them as they are.
+//!
+//! Without sharding, a witness executes just the commands that change functions and search indexes. It cannot know whether a WATCH has
+//! stopped their transaction, or what a script has done, so witnesses may differ from the other replicas. A Reset of the Root therefore
+//! carries the definitions of the leader that proposes it, and all replicas adopt them.
+
+use std::sync::Arc;
 
 use bytes::BytesMut;
 use commands::spec::Flags;
 use commands::spread::{Cover, Spread};
-use storage::ids::LogIndex;
-use storage::level::{KEPT_DEFINITIONS, Level};
+use parking_lot::RwLock;
+use storage::ids::{LogIndex, Term};
+use storage::level::{KEPT_DEFINITIONS, Level, SHARDED_MEMORY_ONLY};
 use storage::proto::command::{RaftCmdRequest, Request, Transaction};
+use storage::proto::shard::Catalog;
+use storage::shard::changes_control_state;
 
 use crate::{Call, Machine, RequestKind, framing, transaction};
 
 impl Call<'_> {
-    /// Whether it changes functions, search indexes or dictionaries. Scripts do not count: clients load them again, as after a restart of
-    /// Redis, and some do so too often to wait for a sync each time.
+    /// Whether it changes scripts, functions, search indexes or dictionaries.
+    #[inline]
+    pub fn changes_catalog(&self) -> bool {
+        self.command.traits.spread == Spread::Catalog
+    }
+
+    /// Like [`Self::changes_catalog`], without scripts. Clients load them again, as after a restart of Redis, and some do so too often to
+    /// wait for a sync each time.
     #[inline]
     pub fn changes_definitions(&self) -> bool {
-        self.command.traits.spread == Spread::Catalog
-            && !self.command.spec.name.starts_with("script")
+        self.changes_catalog() && !self.command.spec.name.starts_with("script")
     }
 
     /// Whether it drops the search indexes of a database, or moves them to another one.
@@ -33,20 +45,35 @@ impl Call<'_> {
     }
 }
 
-/// The requests that a witness executes of these: changes of users and settings, and the commands that change definitions.
-pub(crate) fn for_witnesses(requests: &[Request]) -> storage::Result<Vec<Request>> {
+/// The part of an entry that a witness executes at this level.
+pub(crate) fn for_witnesses(
+    entry: &RaftCmdRequest,
+    level: Level,
+) -> storage::Result<RaftCmdRequest> {
     let mut kept = Vec::new();
-    for request in requests {
+    for request in &entry.requests {
         match RequestKind::of(request) {
             RequestKind::Users(_) | RequestKind::Settings(_) => kept.push(Request {
                 users: request.users.clone(),
                 settings: request.settings.clone(),
                 ..Request::default()
             }),
+            _ if changes_control_state(request) && level >= SHARDED_MEMORY_ONLY => {
+                // Its reply may depend on the keys, so no node must get it.
+                kept.push(Request {
+                    origin: None,
+                    ..request.clone()
+                });
+            }
             _ => push_definitions(request, &mut kept)?,
         }
     }
-    Ok(kept)
+    Ok(RaftCmdRequest {
+        header: entry.header.clone(),
+        raise_level: entry.raise_level,
+        requests: kept,
+        ..RaftCmdRequest::default()
+    })
 }
 
 /// Appends one request for each command of `request` that changes definitions.
@@ -74,37 +101,28 @@ fn push_definitions(request: &Request, kept: &mut Vec<Request>) -> storage::Resu
 }
 
 impl Machine {
-    /// A Reset with this replica's definitions, as they will be when it has executed its whole log. `entries_after` returns the entries
-    /// after an index that are stored whole. Below [`KEPT_DEFINITIONS`] the Reset has none.
-    pub fn reset_with_definitions(
+    /// The definitions for a Reset of the Root: this replica's, as they will be when it has executed its whole log. `entries_after` returns
+    /// the entries after an index that are stored whole. `None` below [`KEPT_DEFINITIONS`].
+    pub fn definitions_for_reset(
         &self,
         entries_after: impl FnOnce(LogIndex) -> storage::Result<Vec<RaftCmdRequest>>,
-    ) -> storage::Result<RaftCmdRequest> {
-        let (definitions, applied, mut level) = {
-            let dataset = self.dataset.read();
-            (
-                dataset.definitions(),
-                dataset.apply_state().applied_index,
-                dataset.level(),
-            )
-        };
-        let mut reset = RaftCmdRequest {
-            resets: true,
-            definitions: Some(definitions.into()),
-            ..RaftCmdRequest::default()
-        };
-        for entry in entries_after(LogIndex(applied))? {
-            level = level.max(Level(entry.raise_level));
+    ) -> storage::Result<Option<Catalog>> {
+        // Those entries are not committed yet, so they run on a copy.
+        let copy = self.dataset.read().scratch_witness()?;
+        let mut index = LogIndex(copy.apply_state().applied_index);
+        let scratch = Self::new(Arc::new(RwLock::new(copy)));
+        let dataset = &mut *scratch.change();
+        for entry in entries_after(index)? {
+            index = index.next();
             if entry.resets {
-                (reset.definitions, reset.requests) = (entry.definitions, Vec::new());
+                let now_ms = entry.header.as_ref().map_or(0, |it| it.now_ms);
+                dataset.reset(index, now_ms, entry.definitions.as_deref())?;
+                dataset.lose_keys();
             }
-            for request in &entry.requests {
-                push_definitions(request, &mut reset.requests)?;
-            }
+            let mut kept = for_witnesses(&entry, dataset.level())?;
+            kept.requests.retain(|it| it.users.is_none());
+            scratch.execute(dataset, index, Term(0), &kept, None)?;
         }
-        if level < KEPT_DEFINITIONS {
-            reset.definitions = None;
-        }
-        Ok(reset)
+        Ok((dataset.level() >= KEPT_DEFINITIONS).then(|| dataset.definitions()))
     }
 }

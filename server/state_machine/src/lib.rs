@@ -18,7 +18,7 @@
 //! | `memory`, [`preparation`] | Memory limits and disk reads; speculative execution of long writes |
 //! | `cross_region` | Cross-Region transactions: their execution on a private dataset, and the steps of their commit |
 //! | `memory_only` | Memory-only mode: recovering replicas (*witnesses* in the code), and the Reset after a majority has lost its keys |
-//! | `definitions` | How functions and search indexes survive a Reset |
+//! | `definitions` | How the catalog and the state of sharding survive a Reset |
 //! | `admin` | Entries that change how the Region operates: pauses, settings, users, REPLICAOF and sharding |
 
 pub mod backlog;
@@ -206,7 +206,7 @@ impl Machine {
         Ok(machine)
     }
 
-    /// Creates the machine of another Region of this node.
+    /// Creates the machine of another Region of this node. This one is the Root's.
     pub fn beside(
         &self,
         dataset: Dataset,
@@ -216,6 +216,7 @@ impl Machine {
         let machine = Self {
             events: Arc::new(self.events.beside(&dataset, is_placed)),
             pressure: Arc::new(self.pressure.beside(is_placed)),
+            memory_only: Arc::new(self.memory_only.beside(&dataset)),
             called: Arc::clone(&self.called),
             tracking: Arc::clone(&self.tracking),
             users: Arc::clone(&self.users),

@@ -70,6 +70,8 @@ pub struct MemoryOnly {
     awaited_index: AtomicU64,
     snapshot: Mutex<SnapshotOrder>,
     resets: watch::Sender<u64>,
+    /// In any other Region, the state of this node's Root.
+    root: Option<Arc<Self>>,
 }
 
 /// How the Peer gets a snapshot from memory from the apply worker.
@@ -113,6 +115,21 @@ impl Drop for SaveGuard {
 }
 
 impl MemoryOnly {
+    /// The state of another Region of the node whose Root has this one.
+    pub(crate) fn beside(self: &Arc<Self>, dataset: &Dataset) -> Self {
+        let state = Self {
+            root: Some(Arc::clone(self)),
+            ..Self::default()
+        };
+        state.note(dataset);
+        state
+    }
+
+    /// False if this Region must not use the mode, because the Root does not. Only the Root hears from all nodes.
+    pub fn is_allowed_by_root(&self) -> bool {
+        self.root.as_ref().is_none_or(|root| root.status().is_on)
+    }
+
     /// The state as of the last entry, or of the last step of a fill.
     pub fn status(&self) -> MemoryOnlyStatus {
         *self.status.lock()
@@ -269,12 +286,7 @@ impl Machine {
         let entry = entry.unwrap_or(&stub);
         // The entry may hold requests that this node has forwarded.
         self.pending_requests.forget();
-        let kept = RaftCmdRequest {
-            header: entry.header.clone(),
-            raise_level: entry.raise_level,
-            requests: definitions::for_witnesses(&entry.requests)?,
-            ..RaftCmdRequest::default()
-        };
+        let kept = definitions::for_witnesses(entry, dataset.level())?;
         let has_changed = !dataset.is_witness() || !kept.requests.is_empty();
         dataset.lose_keys();
         self.execute(dataset, index, term, &kept, None)?;
@@ -283,7 +295,12 @@ impl Machine {
             .memory_only
             .inspect(|is_on| self.set_memory_only(dataset, *is_on));
         if has_changed {
-            self.note_replaced(dataset)?;
+            return self.note_replaced(dataset);
+        }
+        // Nodes without a replica must not conclude that the entry had no request, message or change.
+        self.kept_replies.begin_after(dataset);
+        if self.events.history().is_some() {
+            self.events.skip_to(dataset);
         }
         Ok(())
     }
@@ -293,6 +310,7 @@ impl Machine {
         dataset.set_memory_only(is_on);
         self.memory_only.note(dataset);
         match is_on {
+            _ if !dataset.shard().is_root() => {}
             true => tracing::info!("memory-only is on, because all nodes ask for it"),
             false => tracing::info!(
                 "memory-only is off, because a node runs without it: all keys are written to disk"
@@ -309,13 +327,21 @@ impl Machine {
         term: Term,
         entry: &RaftCmdRequest,
     ) -> storage::Result<()> {
-        let kept = match entry.definitions {
-            Some(_) => "Members, users, settings, functions and search indexes",
-            None => "Members, users and settings",
+        let kept = match entry.definitions.is_some() || dataset.shard().is_sharded() {
+            true => "Members, users, settings, functions and search indexes",
+            false => "Members, users and settings",
+        };
+        let shard = dataset.shard();
+        let loss = match shard.is_sharded() {
+            true => format!(
+                "the keys of Region {} are lost, because a majority of its replicas has lost its memory. Its {} slots go on empty",
+                shard.region(),
+                shard.slots().len()
+            ),
+            false => "all keys are lost, because a majority of the nodes has lost its memory. The cluster goes on empty".to_owned(),
         };
         tracing::warn!(
-            "all keys are lost, because a majority of the nodes has lost its memory. The cluster goes on empty, from log index {index}. \
-             {kept} are kept. The logs of the nodes show which ones had crashed or were away"
+            "{loss}, from log index {index}. {kept} are kept. The logs of the nodes show which ones had crashed or were away"
         );
         let now_ms = entry.header.as_ref().map_or(0, |it| it.now_ms);
         dataset.reset(index, now_ms, entry.definitions.as_deref())?;

@@ -188,3 +188,8 @@ pub(super) fn seeds(variable: &str, usual: Range<u64>) -> Range<u64> {
         first.parse().unwrap()..end.parse().unwrap()
     })
 }
+
+/// Whether the run with this seed has `memory-only`: the last third of each 27 seeds.
+pub(super) fn is_memory_only(seed: u64) -> bool {
+    seed % 27 >= 18
+}

@@ -20,11 +20,11 @@ use storage::proto::remote::{HeldPage, HeldQuery};
 use storage::proto::shard::{ChangeSet, MovedKey, SlotRange};
 use storage::shard::{Slots, slot_of};
 
-use super::load::{Load, comparable, entry, seeds};
+use super::load::{Load, comparable, entry, is_memory_only, seeds};
 use super::random::{Arguments, text};
 use super::replica::Replica;
 
-const SEEDS: Range<u64> = 0..18;
+const SEEDS: Range<u64> = 0..27;
 const BATCHES: usize = 120;
 
 /// The collections whose elements the usual seeds must change in place, or the test shows little.
@@ -164,6 +164,10 @@ impl Trial {
             now_ms: 1_700_000_000_000,
             changed: BTreeSet::new(),
         };
+        if is_memory_only(seed) {
+            // Each node turns the mode on by itself, so a change set must fit replicas in both states.
+            [&mut trial.region, &mut trial.follower][seed as usize % 2].omit_values();
+        }
         // The Region's physical databases then differ from the logical ones.
         trial.directly(vec![request(
             0,

@@ -19,11 +19,15 @@ use storage::proto::shard::SlotRange;
 /// The time of the entries of [`Replica::submit`].
 pub(super) const NOW_MS: u64 = 1_700_000_000_000;
 
+/// The size of the write set at which a fill waits for a checkpoint.
+const FILL_BYTES: usize = 1 << 20;
+
 pub(super) struct Replica {
     pub(super) machine: Machine,
     pub(super) engine: Arc<MemoryEngine>,
     log: Vec<Bytes>,
     frozen: Option<Checkpoint>,
+    is_memory_only: bool,
 }
 
 fn open(region: RegionId, engine: &Arc<MemoryEngine>) -> Machine {
@@ -45,7 +49,26 @@ impl Replica {
             engine,
             log: Vec::new(),
             frozen: None,
+            is_memory_only: false,
         }
+    }
+
+    /// From now on, values get no records, as with `memory-only`. A restart saves them first.
+    pub(super) fn omit_values(&mut self) {
+        self.is_memory_only = true;
+        while !self.machine.change().omits_values() {
+            self.warm(1000);
+            self.machine.change().step_records(true, FILL_BYTES);
+        }
+    }
+
+    /// Writes the records of all values, and a checkpoint.
+    fn save_values(&mut self) {
+        while !self.machine.change().has_all_records() {
+            self.machine.change().step_records(false, FILL_BYTES);
+            self.advance_checkpoint();
+        }
+        self.complete_checkpoint();
     }
 
     /// [`Self::submit`] for one command.
@@ -143,12 +166,18 @@ impl Replica {
         }
     }
 
-    /// Leaves all keys on disk only.
-    pub(super) fn cool(&mut self) {
+    fn complete_checkpoint(&mut self) {
         for _ in 0..2 + usize::from(self.frozen.is_some()) {
             self.advance_checkpoint();
         }
-        self.machine.change().drop_all_clean();
+    }
+
+    /// Writes a checkpoint. Unless values are omitted, it leaves all keys on disk only.
+    pub(super) fn cool(&mut self) {
+        self.complete_checkpoint();
+        if !self.is_memory_only {
+            self.machine.change().drop_all_clean();
+        }
     }
 
     /// From now on, no collection fits into memory.
@@ -185,11 +214,17 @@ impl Replica {
             )
         };
         let before = state(&self.machine);
+        if self.is_memory_only {
+            self.save_values();
+        }
         (self.machine, self.frozen) = (open(self.machine.shard().region(), &self.engine), None);
         let saved = self.machine.change().apply_state().applied_index as usize;
         for index in saved + 1..=self.log.len() {
             self.execute(index);
         }
         assert_eq!(state(&self.machine), before, "after a replay");
+        if self.is_memory_only {
+            self.omit_values();
+        }
     }
 }

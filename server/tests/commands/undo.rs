@@ -13,12 +13,12 @@ use storage::level::{self, Level};
 use storage::proto::command::{RaftCmdRequest, Request, Transaction};
 use storage::proto::shard::shard_command::Action;
 
-use super::load::{Load, comparable, entry, seeds};
+use super::load::{Load, comparable, entry, is_memory_only, seeds};
 use super::private::{key_events, run_privately};
 use super::random::{Arguments, text};
 use super::replica::Replica;
 
-const SEEDS: Range<u64> = 0..18;
+const SEEDS: Range<u64> = 0..27;
 const START_MS: u64 = 1_700_000_000_000;
 
 /// Calls the commands in its arguments, each after its length. Only an error of the last one ends it.
@@ -120,6 +120,9 @@ fn a_script_that_leaves_its_slot_changes_nothing() {
         println!("seed {seed}");
         let (mut load, mut now_ms) = (Load::new(seed), START_MS);
         let [mut region, mut reference] = [level::NEWEST; 2].map(sharded);
+        if is_memory_only(seed) {
+            region.omit_values();
+        }
         for _ in 0..60 {
             now_ms += load.below(100) as u64;
             let (mut kept, mut undone) = (commands(&mut load, 8), commands(&mut load, 12));

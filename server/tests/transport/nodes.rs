@@ -71,7 +71,7 @@ impl Recorder {
 }
 
 impl Handler for Recorder {
-    fn value_sink(&self) -> Box<dyn storage::snapshot::ValueSink> {
+    fn value_sink(&self, _: RegionId) -> Box<dyn storage::snapshot::ValueSink> {
         Box::<keyspace::dataset::ReceivedValues>::default()
     }
 

@@ -206,7 +206,7 @@ pub trait Handler: Send + Sync + 'static {
     /// A snapshot has arrived, verified and durable; step its MsgSnapshot.
     fn snapshot_received(&self, message: RaftMessage, file: ReceivedSnapshot);
     /// Creates the receiver of the values that an arriving snapshot may have from its sender's memory.
-    fn value_sink(&self) -> Box<dyn ValueSink>;
+    fn value_sink(&self, region: RegionId) -> Box<dyn ValueSink>;
     /// A snapshot transfer has ended. If `ok`, the snapshot is verified and durable at the receiver. Otherwise it did not arrive.
     fn snapshot_sent(&self, region: RegionId, to: StoreId, ok: bool);
     /// For how long writes have waited for disks or the network so far. Time in which several waited counts once.

@@ -409,7 +409,10 @@ impl FileWorker {
             LogIndex(metadata.index),
             Term(metadata.term),
         );
-        let (dir, sink) = (context.snapshot_dir.clone(), context.handler.value_sink());
+        let (dir, sink) = (
+            context.snapshot_dir.clone(),
+            context.handler.value_sink(region),
+        );
         let (chunks, taken) = mpsc::channel(WAITING_CHUNKS);
         let (sender, outcome) = oneshot::channel();
         let wake = Arc::new(Notify::new());

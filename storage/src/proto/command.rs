@@ -239,7 +239,7 @@ pub struct Request {
     /// its blocked client takes nothing, and is answered when there is something; never in the log
     #[prost(bool, tag = "93")]
     pub only_looks: bool,
-    /// of functions or search: with memory-only it is stored whole, and witnesses execute those commands
+    /// of the catalog: with memory-only it is stored whole, and witnesses execute those commands
     #[prost(bool, tag = "103")]
     pub changes_definitions: bool,
     /// CLIENT IMPORT-SOURCE: its writes see expired keys and fields
@@ -577,10 +577,10 @@ pub struct RaftCmdRequest {
     /// the mode begins or ends. If set, the entry has nothing else
     #[prost(bool, optional, tag = "6")]
     pub memory_only: ::core::option::Option<bool>,
-    /// a majority has lost its keys, so all replicas begin empty. If set, the entry has only the next field and requests
+    /// a majority has lost its keys, so all replicas begin empty. If set, the entry has only the next field
     #[prost(bool, tag = "7")]
     pub resets: bool,
-    /// with `resets`: the functions, search indexes and words to keep. The requests then change them
+    /// with `resets` in the Root: the programs, search indexes and words to keep, and their new version
     #[prost(message, optional, boxed, tag = "8")]
     pub definitions: ::core::option::Option<
         ::prost::alloc::boxed::Box<super::shard::Catalog>,

@@ -134,6 +134,9 @@ pub struct ReplicaState {
     pub leader: u64,
     #[prost(uint64, repeated, tag = "6")]
     pub voters: ::prost::alloc::vec::Vec<u64>,
+    /// it has lost its keys
+    #[prost(bool, tag = "7")]
+    pub is_witness: bool,
 }
 /// A follower's cache is too full, as of the entry `executed`. The leader should evict this many bytes.
 /// With `is_on_disk`, the limit is `maxdisk`. With `is_full` too, nothing may be evicted, so the leader should refuse writes.

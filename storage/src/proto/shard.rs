@@ -48,12 +48,17 @@ pub struct Move {
 pub struct OpenMove {
     #[prost(message, optional, tag = "1")]
     pub plan: ::core::option::Option<Move>,
-    /// the source refuses requests for the slots; the target has all keys, and waits for the decision
+    /// the source refuses requests for the slots; the target has the last chunk, and waits for the decision
     #[prost(bool, tag = "2")]
     pub is_held: bool,
+    /// These two depend on the keys, so a witness differs from the other replicas.
+    ///
     /// how many chunks the target has executed
     #[prost(uint64, tag = "3")]
     pub chunks: u64,
+    /// the target does not have the source's keys, even if it holds the slots
+    #[prost(bool, tag = "4")]
+    pub lacks_keys: bool,
 }
 /// A system record: a Region's part in sharding. Absent in a cluster that never was sharded.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -142,6 +147,25 @@ pub struct Map {
     /// while this is set, the pins are the slots of its masters
     #[prost(message, optional, tag = "20")]
     pub source: ::core::option::Option<Source>,
+    /// by Region, except the Root: how often it has lost its keys with memory-only
+    #[prost(btree_map = "uint64, uint64", tag = "21")]
+    pub resets: ::prost::alloc::collections::BTreeMap<u64, u64>,
+    /// their sum, including that of Regions that have ended
+    #[prost(uint64, tag = "22")]
+    pub all_resets: u64,
+    /// the time of the last one
+    #[prost(uint64, tag = "23")]
+    pub reset_ms: u64,
+}
+/// A Region has lost its keys `count` times, the last time at `at_ms`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Resets {
+    #[prost(uint64, tag = "1")]
+    pub region: u64,
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    #[prost(uint64, tag = "3")]
+    pub at_ms: u64,
 }
 /// The Redis Cluster that is copied (REPLICAOF). The Root assigns `copy`, which is unique.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -300,7 +324,7 @@ pub struct ShardCommand {
     pub revision: u64,
     #[prost(
         oneof = "shard_command::Action",
-        tags = "1, 2, 3, 4, 5, 6, 29, 31, 7, 8, 9, 10, 23, 24, 25, 28, 26, 27, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
+        tags = "1, 2, 3, 4, 5, 6, 29, 31, 7, 8, 9, 10, 23, 24, 25, 28, 26, 27, 32, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
     )]
     pub action: ::core::option::Option<shard_command::Action>,
 }
@@ -358,6 +382,9 @@ pub mod shard_command {
         /// its Peer is no longer a member
         #[prost(uint64, tag = "27")]
         ReplicaRemoved(u64),
+        /// In the Root, from the replicas of a Region that has lost its keys.
+        #[prost(message, tag = "32")]
+        NoteResets(super::Resets),
         /// In the Root, when both ends know the decision.
         #[prost(message, tag = "11")]
         Finish(super::Decision),
@@ -489,6 +516,9 @@ pub struct MovedKey {
     pub size_bytes: ::core::option::Option<u64>,
     #[prost(uint64, tag = "11")]
     pub size_nodes: u64,
+    /// of a collection that has no records at the source, as in a snapshot from memory
+    #[prost(bytes = "bytes", optional, tag = "12")]
+    pub all_elements: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MovedElement {
@@ -514,6 +544,9 @@ pub struct CommitRecord {
     pub hold: ::core::option::Option<BatchPart>,
     #[prost(message, repeated, tag = "3")]
     pub held_slots: ::prost::alloc::vec::Vec<SlotRange>,
+    /// the keys were lost during the hold
+    #[prost(bool, tag = "7")]
+    pub is_void: bool,
     /// Only in the coordinator.
     #[prost(uint64, tag = "4")]
     pub last_decided: u64,

@@ -69,6 +69,8 @@ pub fn are_of_one_generation(one: u64, other: u64) -> bool {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CommitState {
     held: Option<Arc<HeldSlots>>,
+    /// The keys were lost during the hold. It still blocks clients, but its batch may neither read nor change anything here.
+    is_void: bool,
     /// No batch up to this one gets a hold any more.
     last_released: u64,
     /// The slots that the newest batches have changed. Not saved.
@@ -87,6 +89,7 @@ impl CommitState {
         let slots = Slots::of(&record.held_slots);
         Self {
             held: record.hold.map(|part| Arc::new(HeldSlots { part, slots })),
+            is_void: record.is_void,
             last_released: record.last_released,
             changed: VecDeque::new(),
             changed_after: record.last_released,
@@ -104,6 +107,7 @@ impl CommitState {
                 .held
                 .as_ref()
                 .map_or_else(Vec::new, |it| it.slots.ranges()),
+            is_void: self.is_void,
             term: self.term,
             ..self.handed_over(&[SlotRange::ALL])
         }
@@ -113,6 +117,16 @@ impl CommitState {
     #[inline]
     pub fn held(&self) -> Option<&Arc<HeldSlots>> {
         self.held.as_ref()
+    }
+
+    /// Whether the keys were lost during the present hold.
+    pub fn is_void(&self) -> bool {
+        self.is_void
+    }
+
+    /// Executes a Reset, which has deleted all keys. The coordinator keeps its decisions, because other Regions still depend on them.
+    pub fn reset(&mut self) {
+        self.is_void = self.held.is_some();
     }
 
     /// Whether a slot is held.
@@ -161,7 +175,8 @@ impl CommitState {
             batch,
             region: region.get(),
         };
-        if batch <= self.last_released || self.held.as_ref().is_some_and(|it| it.part != part) {
+        let has_other_hold = self.held.as_ref().is_some_and(|it| it.part != part);
+        if batch <= self.last_released || has_other_hold || self.is_void {
             return false;
         }
         let held = Arc::make_mut(self.held.get_or_insert_with(|| {
@@ -181,6 +196,7 @@ impl CommitState {
         let Some(held) = self.held.take_if(|it| it.part == part) else {
             return false;
         };
+        self.is_void = false;
         let slots = changes
             .keys
             .iter()

@@ -7,7 +7,7 @@ use super::Shard;
 use super::owners::overwrite;
 use crate::ids::{FIRST_REGION, RegionId, Slot};
 use crate::proto::shard::shard_command::Action;
-use crate::proto::shard::{Decision, Heavy, Leaving, Map, Move, Owner, SlotRange};
+use crate::proto::shard::{Decision, Heavy, Leaving, Map, Move, Owner, Resets, SlotRange};
 use crate::proto::store::Region;
 
 impl Map {
@@ -53,6 +53,23 @@ impl Map {
             .sum()
     }
 
+    /// How often a Region other than the Root is known to have lost its keys.
+    pub fn resets_of(&self, region: RegionId) -> u64 {
+        self.resets.get(&region.get()).copied().unwrap_or(0)
+    }
+
+    fn note_resets(&mut self, resets: &Resets) -> bool {
+        let region = RegionId(resets.region);
+        let new = resets.count.saturating_sub(self.resets_of(region));
+        let counts = new > 0 && self.has(region);
+        if counts {
+            self.resets.insert(resets.region, resets.count);
+            self.all_resets += new;
+            self.reset_ms = self.reset_ms.max(resets.at_ms);
+        }
+        counts
+    }
+
     fn set_heavy(&mut self, heavy: &[Heavy]) -> bool {
         let counts = self.is_wanted && self.is_placed();
         if counts {
@@ -88,6 +105,7 @@ impl Shard {
             Action::MoveReplica(move_replica) => is_current && self.map.move_replica(*move_replica),
             Action::Leaders(leaders) => is_current && self.map.set_leaders(leaders),
             Action::Weigh(heavy) => is_current && self.map.set_heavy(&heavy.slots),
+            Action::NoteResets(resets) => self.map.note_resets(resets),
             Action::ReplicaAdded(replica_id) => self.map.promote_replica(*replica_id),
             Action::ReplicaRemoved(replica_id) => self.map.remove_replica(*replica_id),
             order => self.apply_unconditional(order, now_ms),
@@ -197,6 +215,7 @@ impl Shard {
         if counts {
             self.map.regions.retain(|region| region.id != id.get());
             self.map.failures.remove(&id.get());
+            self.map.resets.remove(&id.get());
             self.map.placements.remove(&id.get());
         }
         counts

@@ -223,7 +223,7 @@ impl Shard {
 }
 
 /// Whether another Region acts on the outcome of a request. Then a majority must have it on disk first, in every `appendfsync` mode.
-pub fn must_be_synced(request: &Request) -> bool {
+fn must_be_synced(request: &Request) -> bool {
     match request
         .shard_command
         .as_ref()
@@ -235,4 +235,14 @@ pub fn must_be_synced(request: &Request) -> bool {
         Some(Action::Chunk(chunk)) => chunk.total_keys.is_some(),
         Some(_) => true,
     }
+}
+
+/// Whether a request may change the state that survives the loss of the keys: the [`Shard`], the transactions' state, or the catalog of a
+/// sharded cluster. With `memory-only`, such a request is stored whole, and witnesses execute it.
+pub fn changes_control_state(request: &Request) -> bool {
+    // A flush aborts the open move.
+    let is_flush_or_definition = request.names_all_slots || request.changes_definitions;
+    must_be_synced(request)
+        || request.pause_change.is_some()
+        || (request.region != 0 && is_flush_or_definition)
 }

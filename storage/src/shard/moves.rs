@@ -22,6 +22,11 @@ impl Shard {
         self.open().is_some_and(|open| open.is_held)
     }
 
+    /// Whether this Region is the target of the open move, and has all its keys.
+    pub fn has_arrived(&self) -> bool {
+        self.incoming().is_some() && self.open().is_some_and(|it| it.is_held && !it.lacks_keys)
+    }
+
     /// Whether a move has begun here, or can no longer begin.
     pub fn has_begun(&self, plan: &Move) -> bool {
         plan.id <= self.state.last_move
@@ -41,11 +46,11 @@ impl Shard {
         plan.source == self.region.get() && self.owned.has_all(&plan.slots) && self.enter(plan)
     }
 
-    /// Begins a move at its target. The caller has checked that the slots are empty here.
+    /// Begins a move at its target. The mover aborts it unless the slots are empty here.
     pub fn expect(&mut self, plan: &Move) -> bool {
         self.incoming() == Some(plan)
             || (plan.target == self.region.get()
-                && self.catalog() >= plan.catalog
+                && (self.is_root() || self.catalog() >= plan.catalog)
                 && self.enter(plan))
     }
 
@@ -76,6 +81,32 @@ impl Shard {
             self.derive_slots();
         }
         is_open
+    }
+
+    /// Notes whether the target of the open move lacks some of its keys.
+    pub fn set_lacks_keys(&mut self, lacks_keys: bool) {
+        if let Some(open) = &mut self.state.open {
+            open.lacks_keys = lacks_keys;
+        }
+    }
+
+    /// Executes a Reset, which has deleted all keys. It aborts the open move, unless the source may already have committed it.
+    pub fn reset(&mut self, now_ms: u64) {
+        if self.map.revision > 0 {
+            // A witness may have noted another time at a change of the members.
+            self.map.since_ms = now_ms;
+        }
+        let is_decided_elsewhere = self.incoming().is_some() && self.is_held();
+        match self.state.open.take() {
+            Some(open) if is_decided_elsewhere => {
+                self.state.open = Some(OpenMove {
+                    chunks: 0,
+                    lacks_keys: true,
+                    ..open
+                });
+            }
+            _ => self.derive_slots(),
+        }
     }
 
     /// Gives the slots to the target, if they are still held.

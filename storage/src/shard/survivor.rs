@@ -24,6 +24,9 @@ pub fn apply_to_slots(shard: &mut Shard, entry: &Entry) -> Result<()> {
     let entry = RaftCmdRequest::decode(entry.data.clone())
         .map_err(|error| Error::corrupt("Raft entry", error.to_string()))?;
     let now_ms = entry.header.as_ref().map_or(0, |header| header.now_ms);
+    if entry.resets {
+        shard.reset(now_ms);
+    }
     for command in entry
         .requests
         .iter()
@@ -53,14 +56,16 @@ pub fn apply_to_slots(shard: &mut Shard, entry: &Entry) -> Result<()> {
 
 /// Whether a listed move counts as committed, when one or both ends may lag behind a lost majority.
 ///
-/// A target in the hold has all keys as of the source's hold. So it takes the slots, unless the source is known to have aborted.
+/// A target that has all keys as of the source's hold takes the slots, unless the source is known to have aborted.
 pub fn is_committed(plan: &Move, source: &Shard, target: &Shard) -> bool {
-    let is_open = |end: &Shard| end.open().and_then(|it| it.plan.as_ref()) == Some(plan);
+    let is_open = |end: &Shard| {
+        (end.open().and_then(|it| it.plan.as_ref())).is_some_and(|it| it.id == plan.id)
+    };
     let has_ended = |end: &Shard| end.has_begun(plan) && !is_open(end);
     // Check the target first: it received the true decision, and the source's log may end with an entry that was never committed.
     match [target, source].into_iter().find(|end| has_ended(end)) {
         Some(end) => end.last_commit() == plan.id,
-        None => is_open(target) && target.is_held(),
+        None => is_open(target) && target.has_arrived(),
     }
 }
 

@@ -28,8 +28,8 @@ pub(crate) struct Options {
     /// Runs with `read-leases no`, on machines whose clocks stop during a pause.
     #[arg(long, conflicts_with_all = ["sharded", "placed"])]
     stopping_clocks: bool,
-    /// Runs with `memory-only yes`.
-    #[arg(long, conflicts_with_all = ["sharded", "placed", "stopping_clocks"])]
+    /// Runs with `memory-only yes`. With `--sharded`, the odd seeds are placed clusters.
+    #[arg(long, conflicts_with_all = ["placed", "stopping_clocks"])]
     memory_only: bool,
     /// Rolls disks back, and starts second clusters on empty disks.
     #[arg(long, conflicts_with_all = ["sharded", "placed", "stopping_clocks", "memory_only"])]
@@ -53,6 +53,9 @@ pub(crate) fn run(options: Options) {
     } = options;
     if placed {
         return run_sharded(sharded::swarm::run_placed, first..first + count, trace);
+    }
+    if sharded && memory_only {
+        return run_sharded(sharded::swarm::run_memory_only, first..first + count, trace);
     }
     if sharded {
         return run_sharded(sharded::swarm::run, first..first + count, trace);

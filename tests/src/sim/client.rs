@@ -191,6 +191,15 @@ impl History {
         self.accounts.may_be_lost_up_to = self.next;
     }
 
+    /// Records that a register has lost its value with its Region.
+    pub(super) fn note_loss(&mut self, key: u8, now: u64) {
+        self.events.entry(key).or_default().push(Event {
+            op: Op::Clear,
+            invoked: now,
+            returned: Some(now),
+        });
+    }
+
     /// Gives every unanswered operation an unknown outcome.
     pub(super) fn settle_open(&mut self, now: u64) {
         for id in self.open.keys().copied().collect::<Vec<_>>() {

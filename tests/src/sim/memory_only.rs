@@ -223,7 +223,8 @@ impl World {
 }
 
 impl Running {
-    fn load_and_clean(&self) -> storage::Result<()> {
+    /// Loads cold keys, and deletes obsolete records.
+    pub(super) fn load_and_clean(&self) -> storage::Result<()> {
         let mut dataset = self.machine.dataset().write();
         if dataset.is_to_load_more() {
             dataset.load_again();

@@ -12,8 +12,9 @@ use raftstore::{ApplyMessage, ApplyReport, ApplyTask, EventLoop, Peer, RaftRoute
 use state_machine::{Machine, SaveGuard};
 use storage::engine::Reader as _;
 use storage::engine::memory::MemoryEngine;
-use storage::ids::{DbIndex, LogIndex, RegionId};
+use storage::ids::{LogIndex, RegionId};
 use storage::peer_storage::InstallStep;
+use storage::proto::shard::SlotRange;
 use storage::snapshot::ValueSink;
 
 use super::memory_only::CHECKPOINT_BYTES;
@@ -141,7 +142,7 @@ impl Running {
                 .filter(|(key, value)| is_record_of_key(key) && !flushed.is_obsolete(key, value));
             assert_eq!(
                 (durable.digest()?, keys.count() as u64),
-                (digest, durable.view(DbIndex(0), 0).len()),
+                (digest, durable.count_keys_in(&[SlotRange::ALL])),
                 "a full checkpoint differs from the memory"
             );
         }

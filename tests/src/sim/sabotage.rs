@@ -130,6 +130,32 @@ pub enum Sabotage {
     StubSettings,
     /// No record of a key is ever deleted from the disk.
     KeepOldRecords,
+    /// A witness passes over the commit of a move.
+    SkipCommitAtWitness,
+    /// A witness passes over flushes and changes of the catalog.
+    SkipCatalogAtWitness,
+    /// A Reset aborts a move whose target holds the slots.
+    AbortHeldMoveAtReset,
+    /// A target that has lost the first chunks of a move accepts it all the same.
+    IgnoreLostChunks,
+    /// A hold applies its changes although its keys were lost.
+    ApplyVoidChanges,
+    /// A witness answers the reads of a cross-Region transaction.
+    ReadHeldAtWitness,
+    /// A Reset makes the coordinator forget its committed change sets.
+    ForgetUnreleasedAtReset,
+    /// A script that is undone loses the value that it has overwritten.
+    UndoWithoutValues,
+    /// A Reset of the Root drops the functions.
+    DropFunctionsAtReset,
+    /// A replica that has skipped a request reports it as not executed.
+    CallSkippedLost,
+    /// A watched key counts as unchanged across a Reset.
+    KeepWatchesAtReset,
+    /// A Region uses `memory-only` if its own members ask for it, whatever the Root says.
+    IgnoreModeOfRoot,
+    /// A stopping node saves only the keys of the Root.
+    SaveOnlyRoot,
 }
 
 /// Counts down the writes until the power fails. All disks of a node share it.

@@ -142,7 +142,7 @@ impl World {
         let ok = !self.network.is_cut(from, to) && transfer.read_rest();
         if ok {
             let path = self.snapshots.path().join(to.to_string());
-            let file = receive_chunks(&path, FIRST_REGION, &transfer.source, transfer.chunks);
+            let file = receive(&path, FIRST_REGION, &transfer.source, transfer.chunks);
             self.deliver(to, transfer.message, Some(file));
         }
         self.report_snapshot(from, to, ok);
@@ -183,15 +183,6 @@ impl Transfer {
 
 /// Writes the chunks into a file in `dir`, as the transport does.
 pub(super) fn receive(
-    dir: &Path,
-    region: RegionId,
-    mut source: SnapshotSource,
-) -> ReceivedSnapshot {
-    let chunks = std::iter::from_fn(|| source.next_chunk().expect("a chunk")).collect();
-    receive_chunks(dir, region, &source, chunks)
-}
-
-fn receive_chunks(
     dir: &Path,
     region: RegionId,
     source: &SnapshotSource,

@@ -1,7 +1,11 @@
-"""Nodes that can be sharded and killed, and an operator who keeps their slots moving."""
+"""Nodes that can be sharded and killed, and an operator who keeps their slots moving.
+
+With MEMORY_ONLY=yes, the nodes have that directive.
+"""
 
 import argparse
 import math
+import os
 import signal
 import subprocess
 import sys
@@ -20,6 +24,8 @@ SLOTS = 16384
 PATIENCE_SECONDS = 120
 # On a busy machine an election can be slow. Commands wait for it instead of failing.
 DIRECTIVES = ["--bind", "127.0.0.1", "--cluster-secret", "suites", "--regions-per-node", 1, "--election-hold-ms", 15000]
+IS_MEMORY_ONLY = os.environ.get("MEMORY_ONLY") == "yes"
+DIRECTIVES += ["--memory-only", "yes"] if IS_MEMORY_ONLY else []
 CLUSTER_ENABLED = ["--cluster-enabled", "yes"]
 # On a busy machine, a killed process may close its sockets late. Beyond this time, the other nodes may miss two of its pings.
 SLOW_EXIT_SECONDS = 0.5
@@ -146,6 +152,8 @@ class Cluster:
         yield
         node.start()
         self.wait_until_ready()
+        # Until then, the next kill could cost a majority its keys.
+        until("the node has its keys", lambda: node.client.info("persistence")["memory_only_keys"] != "lost")
         recover()
         kill.ended = time.time()
 

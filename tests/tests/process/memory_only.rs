@@ -143,6 +143,20 @@ fn a_cluster_that_was_killed_goes_on_empty_and_says_so() {
 }
 
 #[test]
+fn a_single_node_that_was_killed_keeps_its_functions() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut nodes = alone(dir.path(), &[]);
+    let mut client = nodes[0].client();
+    client.text(&["FUNCTION", "LOAD", LIBRARY]);
+    assert_eq!(ask(&mut client, "SET key value"), "OK");
+    client.call(&["RAFT.SNAPSHOT"]).expect("a checkpoint");
+    restart(&mut nodes, Signal::KILL);
+    let mut client = serving(&nodes[0]);
+    assert_eq!(client.info("persistence", "memory_only_resets"), "1");
+    assert_eq!(ask(&mut client, "FCALL seven 0"), "7");
+}
+
+#[test]
 fn a_survivor_of_a_reset_closes_the_connections_that_have_used_scripts() {
     let mut cluster = cluster();
     let [mut plain, mut scripting] = [(); 2].map(|()| serving(&cluster.nodes[0]));
@@ -361,7 +375,6 @@ fn what_needs_the_disk_is_refused_with_a_reason() {
         ["--appendfsync", "always"],
         ["--maxdisk", "1gb"],
         ["--backup-url", &url],
-        ["--sharding", "yes"],
     ] {
         let error = Server::refused(dir.path(), &[ON, other].concat());
         assert!(
@@ -371,11 +384,10 @@ fn what_needs_the_disk_is_refused_with_a_reason() {
     }
     let nodes = alone(dir.path(), &[]);
     let other_dir = tempfile::tempdir().expect("a directory");
-    let mut other = Server::start(other_dir.path(), &[]);
+    let other = Server::start(other_dir.path(), &[]);
     let copy = format!("REPLICAOF 127.0.0.1 {}", other.port());
     let mut client = nodes[0].client();
     for command in [
-        "RAFT.SHARD ON",
         &copy,
         "CONFIG SET maxdisk 1gb",
         "RAFT.CLUSTER SET maxdisk 1gb",
@@ -387,15 +399,10 @@ fn what_needs_the_disk_is_refused_with_a_reason() {
         );
     }
     assert!(ask(&mut client, "WAITAOF 1 0 0").contains("appendonly is disabled"));
-    assert_eq!(ask(&mut other.client(), "RAFT.SHARD ON"), "OK");
-    other.signal(Signal::TERM);
-    other.wait();
-    other.add_options(&ON);
-    assert!(other.refuses_to_start_again().contains("RAFT.SHARD OFF"));
 }
 
 #[test]
-fn sharding_waits_for_a_silent_node_that_may_still_omit_its_keys() {
+fn replicaof_waits_for_a_silent_node_that_may_still_omit_its_keys() {
     let mut cluster = cluster();
     cluster.nodes[2].pause();
     cluster
@@ -407,10 +414,12 @@ fn sharding_waits_for_a_silent_node_that_may_still_omit_its_keys() {
     until("the mode is off", || {
         (client.info("persistence", "memory_only") == "0").then_some(())
     });
-    let reply = ask(&mut client, "RAFT.SHARD ON");
+    let (primary, _dir) = Server::start_temporary(&[]);
+    let copy = format!("REPLICAOF 127.0.0.1 {}", primary.port());
+    let reply = ask(&mut client, &copy);
     assert!(reply.contains("3 without memory-only"), "{reply}");
     restart(&mut cluster.nodes[2..], Signal::KILL);
     until("the leader has heard from the node", || {
-        (ask(&mut client, "RAFT.SHARD ON") == "OK").then_some(())
+        (ask(&mut client, &copy) == "OK").then_some(())
     });
 }

@@ -40,6 +40,24 @@ pub(super) fn kill_and_restart(world: &mut World, stores: &[u64]) {
 }
 
 #[test]
+fn witnesses_get_their_keys_although_one_of_them_has_an_uncommitted_entry() {
+    let (mut world, [leader, ..]) = cache_with(Options {
+        stores: 5,
+        ..Options::memory_only(1)
+    });
+    let followers = Vec::from_iter((1..=5).filter(|it| *it != leader));
+    followers[1..].iter().for_each(|it| world.kill(*it));
+    world.invoke(leader, 2, Client::Write(1));
+    world.run_ms(30);
+    world.kill(followers[0]);
+    let term = world.term(leader);
+    followers.iter().for_each(|it| world.restart(*it));
+    world.wait_for_keys();
+    assert_eq!(world.term(leader), term, "a new term would commit it");
+    assert_eq!(read_and_check(&mut world), Some(VALUE));
+}
+
+#[test]
 fn a_voter_stays_while_the_other_follower_waits_for_its_keys() {
     let (mut world, [leader, witness, other]) = cache(Sabotage::None);
     world.time_snapshots(3_000);

@@ -21,6 +21,7 @@ mod placement;
 mod power;
 mod sabotage;
 mod scenarios;
+mod sharded_memory_only;
 mod sharding;
 mod slow_disks;
 mod swarm;

@@ -472,7 +472,7 @@ const DURABILITY: &[Directive] = &[
         "Keeps keys in memory instead of writing them to disk, for a cache that needs no fast disk. No data is lost in a failover or in a \
          clean restart of all nodes. If a majority of the nodes crashes, the cluster may lose all keys and continue empty. The mode takes \
          effect once it is enabled on all nodes. It changes the default of `appendfsync` to `everysec`, and cannot be combined with \
-         `appendfsync always`, `maxdisk`, `backup-url`, sharding or `REPLICAOF`. See docs/memory-only.md.",
+         `appendfsync always`, `maxdisk`, `backup-url` or `REPLICAOF`. See docs/memory-only.md.",
     )
     .own(),
     Directive::new(

@@ -36,11 +36,6 @@ impl Settings {
                 "backup-url",
                 "backups are made from the disk",
             ),
-            (
-                self.sharding,
-                "sharding",
-                "slots move between Regions by way of the disk",
-            ),
         ];
         match conflicts
             .iter()

@@ -48,6 +48,8 @@ pub struct BatchProperties {
     pub follows_links: bool,
     /// A command counts keys.
     pub counts_keys: bool,
+    /// A command changes scripts, functions or search definitions.
+    pub changes_catalog: bool,
     /// A command changes functions or search definitions.
     pub changes_definitions: bool,
     /// A command flushes or swaps databases.
@@ -70,6 +72,7 @@ impl BatchProperties {
         uses_index: false,
         follows_links: false,
         counts_keys: false,
+        changes_catalog: false,
         changes_definitions: false,
         displaces_indexes: false,
         is_local: false,
@@ -102,6 +105,7 @@ impl BatchProperties {
             uses_index: self.uses_index || more.uses_index,
             follows_links: self.follows_links || more.follows_links,
             counts_keys: self.counts_keys || more.counts_keys,
+            changes_catalog: self.changes_catalog || more.changes_catalog,
             changes_definitions: self.changes_definitions || more.changes_definitions,
             displaces_indexes: self.displaces_indexes || more.displaces_indexes,
             is_local: self.is_local || more.is_local,
@@ -121,6 +125,7 @@ impl BatchProperties {
         self.uses_index |= call.uses_index();
         self.follows_links |= call.command.uses_links(call.args);
         self.counts_keys |= call.command.traits.counts_keys;
+        self.changes_catalog |= call.changes_catalog();
         self.changes_definitions |= call.changes_definitions();
         self.displaces_indexes |= call.displaces_indexes();
         self.is_local |= call.command.traits.is_local;

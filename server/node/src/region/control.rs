@@ -22,20 +22,11 @@ impl Region {
         ResponseFuture::of(Error::Stopped, |done| self.router.checkpoint(done))
     }
 
-    /// With `memory-only`, checks that the disk has room for [`Self::save_keys`]. The error says how much is missing. A save that fills
-    /// the disk would stop all writes, and would keep the node from installing a snapshot.
-    pub fn check_room_for_keys(&self) -> Result<(), String> {
-        let (needed, free) = (
-            self.memory().data_bytes(),
-            self.store.reserve.headroom_bytes(),
-        );
-        match self.memory_only().keys == KeyState::Memory && needed > free {
-            true => Err(format!(
-                "the disk has no room for the keys: they need about {} MB, and {} MB are free",
-                needed.div_ceil(1 << 20),
-                free >> 20
-            )),
-            false => Ok(()),
+    /// About how much [`Self::save_keys`] would write.
+    pub fn unsaved_key_bytes(&self) -> u64 {
+        match self.memory_only().keys {
+            KeyState::Memory => self.memory().data_bytes(),
+            _ => 0,
         }
     }
 
@@ -58,7 +49,7 @@ impl Region {
             .ok_or(storage::Error::NoKeys)
     }
 
-    /// The entries from `low` up to before `high`, as far as the log has them.
+    /// The entries from `low` up to before `high`, as far as the log has them with their data.
     pub fn entries(
         &self,
         low: LogIndex,

@@ -86,7 +86,7 @@ impl Region {
 
     /// What the leader should do for this follower: evict some bytes, or refuse writes.
     pub fn excess(&self) -> Option<Excess> {
-        let most_data_bytes = (self.store.counters.snapshot_room_bytes).load(Ordering::Relaxed);
+        let most_data_bytes = self.snapshot_room_bytes.load(Ordering::Relaxed);
         if most_data_bytes > 0 {
             return Some(Excess {
                 most_data_bytes,

@@ -55,6 +55,7 @@ mod wait;
 mod write;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use raftstore::RaftRouter;
 use state_machine::Machine;
@@ -88,7 +89,8 @@ pub struct Region {
     turns: replica::Turns,
     indexing: indexing::Indexing,
     uses: uses::Uses,
-
+    /// The most data that this replica has room for, if a snapshot from memory did not fit, and it still waits for one. Otherwise 0.
+    pub(crate) snapshot_room_bytes: AtomicU64,
     outgoing: shard::OutgoingMove,
     has_ended: watch::Sender<bool>,
 }
@@ -121,6 +123,7 @@ impl Region {
             turns: Default::default(),
             indexing: Default::default(),
             uses: Default::default(),
+            snapshot_room_bytes: AtomicU64::new(0),
         });
         region.spawn(wait::serve_due(Arc::clone(&region)));
         region.spawn(uses::serve(Arc::clone(&region)));

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use state_machine::Machine;
 use storage::ids::{LogIndex, RegionId, Slot, StoreId};
 use storage::peer_storage::bootstrap;
+use storage::peer_storage::read::stored_entries;
 use storage::proto::command::Request;
 use storage::proto::remote::ReplicaState;
 use storage::proto::shard::SlotRange;
@@ -144,7 +145,8 @@ impl Region {
             LogIndex(memory.apply_state().applied_index),
         );
         drop(memory);
-        for entry in self.entries(applied.next(), last.max(applied).next()) {
+        let log = &*self.engines.raft;
+        for entry in stored_entries(log, self.id, applied.next(), last.max(applied).next()) {
             survivor::apply_to_slots(&mut shard, &entry?)?;
         }
         Ok(shard)
@@ -155,7 +157,8 @@ impl Region {
         let check = move || {
             let status = self.status();
             let last = status.last_index;
-            let term = match self.entries(last, last.next()).next() {
+            let term = match stored_entries(&*self.engines.raft, self.id, last, last.next()).next()
+            {
                 Some(entry) => entry.ok()?.term,
                 None => self.memory().apply_state().applied_term,
             };
@@ -167,6 +170,7 @@ impl Region {
                 state: Some(self.last_shard(last).ok()?.to_state()),
                 leader: status.leader.map_or(0, StoreId::get),
                 voters: voters.map(|it| it.store.get()).collect(),
+                is_witness: self.is_witness(),
             })
         };
         tokio::task::spawn_blocking(check).await.ok()?

@@ -115,7 +115,10 @@ impl Region {
     /// Adds to a request what only the leader knows.
     #[inline]
     fn annotate(&self, properties: BatchProperties, request: &mut Request) {
-        if properties.changes_definitions
+        if request.region != 0 {
+            // Other Regions act on the change, in any mode.
+            request.changes_definitions = properties.changes_catalog;
+        } else if properties.changes_definitions
             || (properties.displaces_indexes && self.machine.has_indexes())
         {
             request.changes_definitions =

@@ -31,7 +31,8 @@ use crate::rpc::remote::{get_scripts, sync_catalog};
 /// [`KeptScripts`] is cleared when it reaches this size.
 const MOST_KEPT: usize = 16 << 10;
 
-/// A script that a Region was seen to have, with the version of the catalog.
+/// A script that a Region was seen to have. The number rises whenever the Region may have dropped scripts: it is the version of the catalog
+/// plus the number of Resets.
 type KeptScript = (RegionId, u64, Digest);
 
 /// A cache of the scripts that Regions have. It saves EVALSHA the Region's lock, or a question to its leader.
@@ -84,8 +85,8 @@ impl Regions {
         self.propose_idempotent(FIRST_REGION, Action::GetState(Empty {}))
             .await?;
         let send = |target| async move {
-            match &target {
-                Target::Replica(region) if region.shard().catalog() >= oldest => {
+            match Target::current_replica(&target) {
+                Some(region) if region.shard().catalog() >= oldest => {
                     self.send_catalog_to(region, whole).await
                 }
                 // Only a replica can tell what it lacks. One that has arrived just now may lack more words.
@@ -140,7 +141,8 @@ impl Regions {
 
     /// Whether this node's replica of a Region has a script.
     pub(super) fn has_script(&self, region: &Region, digest: Digest) -> bool {
-        let mark = (region.id(), region.shard().catalog(), digest);
+        let version = region.shard().catalog() + region.memory_only().resets;
+        let mark = (region.id(), version, digest);
         if self.kept_scripts.read().contains(&mark) {
             return true;
         }
@@ -165,10 +167,14 @@ impl Regions {
         target: &Target,
         request: &Request,
     ) -> Result<(), Failure> {
-        let mark = |digest| (target.id(), self.root.shard().catalog(), digest);
-        let is_lacked = |digest: &Digest| match target {
-            Target::Replica(region) => !self.has_script(region, *digest),
-            Target::Remote(_) => !self.kept_scripts.read().contains(&mark(*digest)),
+        let mark = |digest| {
+            let root = self.root.shard();
+            let version = root.catalog() + root.map().resets_of(target.id());
+            (target.id(), version, digest)
+        };
+        let is_lacked = |digest: &Digest| match target.current_replica() {
+            Some(region) => !self.has_script(region, *digest),
+            None => !self.kept_scripts.read().contains(&mark(*digest)),
         };
         let mut lacked = HashSet::new();
         for args in framing::iter(&request.commands).flatten() {
@@ -178,7 +184,7 @@ impl Regions {
         let mut has_caught_up = false;
         for digest in lacked {
             let mark = mark(digest);
-            if let Target::Remote(_) = target
+            if target.current_replica().is_none()
                 && !self.sources(target, Some(digest)).await?.is_empty()
             {
                 self.note_kept(mark);
@@ -203,7 +209,7 @@ impl Regions {
         let (here, elsewhere): (Vec<_>, Vec<_>) = self
             .targets()
             .into_iter()
-            .partition(|it| it.replica().is_some());
+            .partition(|it| it.current_replica().is_some());
         for targets in [here, elsewhere] {
             let found = join_all(targets.iter().map(|it| self.sources(it, Some(digest)))).await;
             if let Some(source) = found.into_iter().flatten().flatten().next() {
@@ -219,7 +225,7 @@ impl Regions {
         target: &Target,
         digest: Option<Digest>,
     ) -> Result<Vec<Bytes>, Failure> {
-        if let Target::Replica(region) = target {
+        if let Some(region) = target.current_replica() {
             return Ok(sources_in(region, digest));
         }
         let digest = digest.iter().flatten().copied().collect();

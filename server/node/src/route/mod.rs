@@ -11,6 +11,7 @@
 //! | `broadcast`, [`flush`] | commands about all keys |
 //! | `search` | searches over several Regions; their cursors |
 //! | `catalog`, `shard_commands` | users, functions and scripts for all Regions; shard commands |
+//! | `memory_only` | the state of `memory-only` over all replicas of this node |
 //! | `share` | the slots that this node answers for, to clients of Redis Cluster |
 //! | `serve` | the leader's end: batches that another node forwards |
 //! | `wait`, [`watch`] | blocking commands; WATCH, and the transactions that depend on it |
@@ -21,6 +22,7 @@ mod catalog;
 pub mod coordinator;
 mod driver;
 pub mod flush;
+mod memory_only;
 mod remote;
 pub mod replies;
 mod routed_command;

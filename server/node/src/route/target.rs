@@ -18,7 +18,7 @@ use crate::region::failure::{AGAIN, Failure};
 pub enum Target {
     /// Through the local replica, which follows the log.
     Replica(Arc<Region>),
-    /// Through other nodes: this node has no replica, or its replica is joining or leaving.
+    /// Through other nodes: this node has no replica, or its replica is joining, is leaving, or has lost its keys.
     Remote(Arc<RemoteRegion>),
 }
 
@@ -38,6 +38,11 @@ impl Target {
             Self::Replica(region) => Some(region),
             Self::Remote(_) => None,
         }
+    }
+
+    /// Like [`Self::replica`], unless that is a witness which another node leads. Its scripts and its catalog may be out of date.
+    pub(super) fn current_replica(&self) -> Option<&Arc<Region>> {
+        self.replica().filter(|it| !it.is_witness() || it.leads())
     }
 
     /// The node of the leader, if one is known.
@@ -150,7 +155,10 @@ impl Regions {
     /// The route to a Region. `None` if it has ended, or this node does not know it yet.
     pub fn target(&self, id: RegionId) -> Option<Target> {
         match (self.get(id), self.remote(id)) {
-            (Some(region), Some(remote)) if remote.is_taken_here() || region.leads() => {
+            // A witness executes no writes, so only a feed can bring their invalidations.
+            (Some(region), Some(remote))
+                if (remote.is_taken_here() && !region.is_witness()) || region.leads() =>
+            {
                 Some(Target::Replica(region))
             }
             (_, Some(remote)) => Some(Target::Remote(remote)),

@@ -10,7 +10,7 @@
 //! | [`clients`] | CLIENT LIST, KILL, UNBLOCK and PAUSE, among the clients of all nodes |
 //! | [`members`], [`good_replicas`] | the nodes as clients know them; the replicas that count for `min-replicas-to-write` |
 //! | [`cache`], [`defrag`] | whether keys may be evicted; returning fragmented memory |
-//! | [`resets`] | the connections that must close when `memory-only` has lost its keys |
+//! | [`resets`] | what follows when `memory-only` has lost keys |
 //! | [`request_memory`] | the limit for large requests on their way |
 //! | [`known_scripts`] | scripts that may share an entry |
 //! | [`imports`], [`saves`], [`backups`], [`link`] | the status of imports, RDB files, backups and REPLICAOF |

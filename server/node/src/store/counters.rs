@@ -78,8 +78,6 @@ pub struct Counters {
     pub eviction_exceeded_us: AtomicU64,
     /// When a cache last had to shrink below `maxmemory`, in milliseconds of Unix time. 0 if it never had to.
     pub lacked_memory_ms: AtomicU64,
-    /// The most data that this node has room for, if a snapshot from memory did not fit, and it still waits for one. Otherwise 0.
-    pub snapshot_room_bytes: AtomicU64,
     /// The most memory that the data set and clients were seen to take together; CONFIG RESETSTAT leaves it.
     pub memory_peak_bytes: AtomicU64,
 }

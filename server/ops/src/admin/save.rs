@@ -145,7 +145,7 @@ fn spawn(run: impl FnOnce() + Send + 'static) -> CommandResult {
 /// Prepares a save of one moment that includes all writes acknowledged so far.
 pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
     shared.regions.catch_up().await?;
-    let has_room = shared.regions.root().check_room_for_keys();
+    let has_room = shared.regions.check_room_for_keys();
     has_room.map_err(|reason| CommandError::reply(format!("ERR {reason}")))?;
     let _saved = shared.regions.root().save_keys().await;
     // Read before the checkpoint: later changes may be missing from the file.

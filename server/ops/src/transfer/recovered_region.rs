@@ -8,12 +8,14 @@ use anyhow::ensure;
 use bytes::Bytes;
 use node::services::Shared;
 use node::store::StopMode;
+use prost::Message;
 use raft::eraftpb::EntryType;
 use storage::engine::{Engine, Engines};
 use storage::ids::{LogIndex, RegionId};
 use storage::peer_storage::bootstrap::FIRST_TERM;
 use storage::peer_storage::read::stored_entries;
-use storage::peer_storage::recover;
+use storage::peer_storage::{is_stub, recover};
+use storage::proto::command::{RaftCmdRequest, RequestHeader};
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Decision, Owner, RecoverySource};
 use storage::shard::Owners;
@@ -50,6 +52,18 @@ pub fn make(
     if let Some(replica) = &replica {
         execute_log(&data, lost, replica)?;
     }
+    if data.machine.memory_only().is_witness() {
+        let header = RequestHeader {
+            now_ms,
+            ..RequestHeader::default()
+        };
+        let reset = RaftCmdRequest {
+            header: Some(header),
+            resets: true,
+            ..RaftCmdRequest::default()
+        };
+        data.apply(&reset.encode_to_vec().into(), false)?;
+    }
     data.apply_shard_command(
         end_of_move(&data, recovered, &recovery_source.owners),
         now_ms,
@@ -73,7 +87,12 @@ fn execute_log(data: &Offline, lost: RegionId, replica: &SurvivingReplica) -> an
     for entry in stored_entries(&*replica.engines.raft, lost, first, last.next()) {
         let entry = entry?;
         let is_command = entry.get_entry_type() == EntryType::EntryNormal;
-        data.apply(&if is_command { entry.data } else { Bytes::new() }, false)?;
+        if is_stub(&entry) {
+            let index = data.index().next();
+            (data.machine).skip(&mut data.machine.change(), index, FIRST_TERM, None)?;
+        } else {
+            data.apply(&if is_command { entry.data } else { Bytes::new() }, false)?;
+        }
     }
     let next = data.index().next();
     ensure!(
@@ -92,10 +111,9 @@ fn end_of_move(data: &Offline, recovered: RegionId, reported: &[Owner]) -> Actio
         .open()
         .and_then(|open| open.plan.clone())
         .unwrap_or_default();
-    let has_arrived = shard.incoming().is_some() && shard.is_held();
     Action::Release(Decision {
         id: plan.id,
-        is_committed: has_arrived && owners.slots_of(recovered).has_all(&plan.slots),
+        is_committed: shard.has_arrived() && owners.slots_of(recovered).has_all(&plan.slots),
         at_ms: 0,
     })
 }

@@ -5,17 +5,22 @@
 //! them from the leader's memory, and `votes` decides when such a Peer may lead.
 //!
 //! The leader turns the mode on in the log once all members have asked for it in its term, and off as soon as one runs without it. A member
-//! that is down delays the start, but does not end the mode.
+//! that is down delays the start, but does not end the mode. In a sharded cluster each Region does so by itself, while the mode is on in
+//! the Root.
 
 mod snapshots;
 mod votes;
 mod witness;
 
+use std::sync::Arc;
+
 use os::logging::list;
 use state_machine::{KeyState, Machine, MemoryOnlyStatus};
 use storage::ids::LogIndex;
-use storage::level::{MEMORY_ONLY, MEMORY_SNAPSHOTS};
+use storage::level::{MEMORY_ONLY, MEMORY_SNAPSHOTS, SHARDED_MEMORY_ONLY};
 use storage::proto::command::Request;
+use storage::proto::shard::shard_command::Action;
+use storage::shard::Shard;
 
 use crate::catch_up::SECOND_NS;
 use crate::election::disk::DiskRoom;
@@ -31,7 +36,7 @@ const LINGER_NS: u64 = 5 * SECOND_NS;
 /// A Peer's state about `memory-only`.
 #[derive(Default)]
 pub(crate) struct MemoryOnlyState {
-    /// `None` outside the Root, because a sharded cluster refuses the mode.
+    /// `None` until [`Peer::start`].
     pub(crate) machine: Option<Machine>,
     /// The apply worker has new work.
     pub(crate) wakes_worker: bool,
@@ -61,13 +66,6 @@ impl MemoryOnlyState {
             .map(|it| it.memory_only().status())
             .unwrap_or_default()
     }
-
-    /// False if the cluster does something that needs its keys on disk.
-    fn is_possible(&self) -> bool {
-        self.machine
-            .as_ref()
-            .is_some_and(|it| !it.is_sharded() && !it.has_primary())
-    }
 }
 
 impl Peer {
@@ -77,7 +75,17 @@ impl Peer {
         self.memory_only.proposed = LogIndex(0);
         if self.storage().is_witness() {
             self.propose_reset(now);
+        } else if let Some(last_ms) = self.last_unapplied_ms() {
+            // A witness does not know the times of stubs. It reaches the same time as the others only if no later entry has an earlier one.
+            self.time.observe(last_ms, now);
         }
+    }
+
+    /// False if the Region does something that needs its keys on disk.
+    fn may_use_memory_only(&self) -> bool {
+        self.memory_only.machine.as_ref().is_some_and(|it| {
+            !it.has_primary() && (!it.is_sharded() || self.levels.in_force >= SHARDED_MEMORY_ONLY)
+        })
     }
 
     /// Each member, and whether it has the directive.
@@ -99,12 +107,15 @@ impl Peer {
             return;
         }
         let is_on = state.status().is_on;
+        let is_allowed =
+            (state.machine.as_ref()).is_some_and(|it| it.memory_only().is_allowed_by_root());
         let changes = match is_on {
-            true => self.wishes().any(|(_, wants)| wants == Some(false)),
+            true => !is_allowed || self.wishes().any(|(_, wants)| wants == Some(false)),
             false => {
-                self.wishes().all(|(_, wants)| wants == Some(true))
+                is_allowed
+                    && self.wishes().all(|(_, wants)| wants == Some(true))
                     && self.levels.in_force >= MEMORY_ONLY
-                    && state.is_possible()
+                    && self.may_use_memory_only()
             }
         };
         if changes && let Some(index) = self.propose_work(Upkeep::MemoryOnly(!is_on), now) {
@@ -112,11 +123,15 @@ impl Peer {
         }
     }
 
-    /// Refuses to begin sharding or REPLICAOF while a member has the directive. A witness could not execute their entries.
+    /// Refuses to begin REPLICAOF while a member has the directive, because a witness could not execute its entries. Below
+    /// [`SHARDED_MEMORY_ONLY`], the same holds for sharding.
     #[inline]
     pub(crate) fn check_memory_only(&self, request: &Request) -> Result<()> {
         let what = match (&request.shard_command, &request.primary) {
-            (Some(_), _) => "sharding",
+            (Some(command), _) if matches!(command.action, Some(Action::Follow(_))) => "REPLICAOF",
+            (Some(_), _) if self.levels.in_force < SHARDED_MEMORY_ONLY => {
+                "until the upgrade is finalized, sharding"
+            }
             (_, Some(entry)) if entry.reported.is_some() => "REPLICAOF",
             _ => return Ok(()),
         };
@@ -128,7 +143,7 @@ impl Peer {
             .map(|(id, _)| id)
             .collect();
         wanting.sort_unstable();
-        match self.memory_only.is_possible() {
+        match self.may_use_memory_only() {
             true if !wanting.is_empty() => Err(Error::Refused {
                 reason: format!(
                     "{what} needs the keys on disk: first restart node {} without memory-only",
@@ -147,14 +162,13 @@ impl Peer {
         if !std::mem::take(&mut self.memory_only.has_ticked) || self.is_stalled() {
             return Ok(());
         }
-        let Some(shared) = self
-            .memory_only
-            .machine
-            .as_ref()
-            .map(|it| it.memory_only().clone())
-        else {
+        let Some(machine) = &self.memory_only.machine else {
             return Ok(());
         };
+        // A Root without keys stores everything, so its replicas never wait for a snapshot after a crash.
+        let is_keyless = |shard: Arc<Shard>| shard.slots().is_empty() && shard.open().is_none();
+        let is_keyless_root = self.is_root() && is_keyless(machine.shard());
+        let shared = Arc::clone(machine.memory_only());
         let awaited = self.raft.storage_mut().take_awaited_checkpoint();
         awaited.inspect(|index| shared.await_checkpoint(*index));
         if awaited.is_some() || (self.is_leader() && !self.catch_ups.is_empty()) {
@@ -165,6 +179,7 @@ impl Peer {
         let lingers = now.monotonic_ns < self.memory_only.lingers_until_ns;
         let may_omit = self.config.memory_only
             && status.is_on
+            && !is_keyless_root
             && !self.storage().lacks_keys()
             && !shared.must_save()
             && (!lingers || self.has_memory_snapshots())

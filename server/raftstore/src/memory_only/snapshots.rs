@@ -34,7 +34,8 @@ impl Peer {
         });
     }
 
-    /// The index that a snapshot must reach for all witnesses that wait for one.
+    /// The least index at which a snapshot serves one of the witnesses that wait. Another one may have entries that can only be committed
+    /// when this one has its keys again.
     fn requested_by_witnesses(&self) -> Option<LogIndex> {
         let waiting = self.raft.prs().iter().filter(|(id, progress)| {
             self.is_witness(**id)
@@ -43,6 +44,6 @@ impl Peer {
                 && progress.pending_request_snapshot != INVALID_INDEX
         });
         let requested = waiting.map(|(_, progress)| progress.pending_request_snapshot);
-        requested.max().map(LogIndex)
+        requested.min().map(LogIndex)
     }
 }

@@ -14,7 +14,8 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use state_machine::decode_entry;
 use storage::ids::StoreId;
 use storage::peer_storage::{RESET_CONTEXT, SYNCED_CONTEXT};
-use storage::proto::command::{LogEnd, RaftCmdRequest, RaftMessage};
+use storage::proto::command::{LogEnd, RaftMessage};
+use storage::proto::shard::Catalog;
 
 use crate::fatal::fatal;
 use crate::peer::{Peer, asks_for_a_vote, peer_of, store_of};
@@ -27,12 +28,14 @@ impl Peer {
     }
 
     /// The definitions that this leader's Reset is to carry. Its whole log is committed together with the Reset.
-    pub(crate) fn kept_by_reset(&self) -> RaftCmdRequest {
-        let Some(machine) = &self.memory_only.machine else {
-            return RaftCmdRequest::default();
-        };
+    pub(crate) fn kept_by_reset(&self) -> Option<Catalog> {
+        let machine = self
+            .memory_only
+            .machine
+            .as_ref()
+            .filter(|_| self.is_root())?;
         let log = &self.raft.raft_log;
-        let reset = machine.reset_with_definitions(|applied| {
+        let kept = machine.definitions_for_reset(|applied| {
             let entries = log.entries(applied.next().get(), None, GetEntriesContext::empty(false));
             let entries = entries.expect("entries stay in memory until they are applied");
             let is_whole = |it: &&Entry| {
@@ -44,7 +47,20 @@ impl Peer {
                 .filter_map(|it| decode_entry(&it.data).transpose())
                 .collect()
         });
-        reset.unwrap_or_else(|error| fatal("cannot read the definitions for a Reset", &error))
+        kept.unwrap_or_else(|error| fatal("cannot read the definitions for a Reset", &error))
+    }
+
+    /// The time of the newest entry that has one, unless that entry is applied.
+    pub(super) fn last_unapplied_ms(&self) -> Option<u64> {
+        let log = &self.raft.raft_log;
+        let indexes = self.applied.next().get()..=log.last_index();
+        let time_at = |index| {
+            let found = log.slice(index, index + 1, None, GetEntriesContext::empty(false));
+            let entry = found.ok()?.pop()?;
+            let data = (entry.get_entry_type() == EntryType::EntryNormal).then_some(entry.data)?;
+            Some(decode_entry(&data).ok()??.header?.now_ms)
+        };
+        indexes.rev().find_map(time_at)
     }
 
     /// Checks a message before Raft sees it. Returns the reason if it is dropped.

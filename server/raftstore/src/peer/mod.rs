@@ -168,8 +168,7 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// A Peer over an opened `storage`, whose applied index is that of the checkpoint. The only voter of a Region
-    /// campaigns at once.
+    /// A Peer over an opened `storage`, whose applied index is that of the checkpoint.
     pub fn new(
         config: PeerConfig,
         storage: PeerStorage,
@@ -249,19 +248,24 @@ impl Peer {
             );
         }
         peer.draw_election_timeout();
-        if peer.is_alone() {
-            peer.raft.campaign()?;
-            peer.observe(now);
-        }
         Ok(peer)
     }
 
     /// Connects this Peer to its machine: to serve the blocked clients, and to keep entries small while there are cold keys.
-    pub fn serve(&mut self, machine: &Machine) {
+    /// The only voter of a Region then campaigns at once. It must not do so earlier, because its first entry may need the machine.
+    pub fn start(&mut self, machine: &Machine, now: Now) {
         self.waits = Arc::clone(machine.waits());
         self.parked = Parked::of(machine);
-        self.memory_only.machine = self.is_root().then(|| machine.clone());
+        self.memory_only.machine = Some(machine.clone());
         self.may_be_cold = Arc::clone(machine.cold_flag());
+        self.campaign_if_alone(now);
+    }
+
+    fn campaign_if_alone(&mut self, now: Now) {
+        if self.is_alone() {
+            self.raft.campaign().expect("a voter may campaign");
+            self.observe(now);
+        }
     }
 
     /// Whether this is the Root's Peer. Only the Root handles bootstrap, clocks, levels, priorities and addresses.

@@ -15,8 +15,8 @@ use storage::proto::command::{
     DeleteExpired, ExpiredKey, RaftCmdRequest, RaftCmdResponse, Request, RequestHeader, StateCheck,
 };
 use storage::proto::store as pb;
+use storage::shard::changes_control_state;
 use storage::shard::commit::step_of;
-use storage::shard::must_be_synced;
 
 use crate::apply::Callback;
 use crate::election::disk::DiskRoom;
@@ -316,7 +316,8 @@ impl Peer {
         let reset = RaftCmdRequest {
             header: Some(self.stamp(index, now)),
             resets: true,
-            ..self.kept_by_reset()
+            definitions: self.kept_by_reset().map(Box::new),
+            ..RaftCmdRequest::default()
         };
         let proposed = self
             .raft
@@ -382,7 +383,7 @@ impl Peer {
                 .iter()
                 .any(|it| it.users.is_some() || !it.settings.is_empty() || it.changes_definitions);
         // Any context keeps the entry off the store thread.
-        let context = if is_for_witnesses || coalesced.requests.iter().any(must_be_synced) {
+        let context = if is_for_witnesses || coalesced.requests.iter().any(changes_control_state) {
             SYNCED_CONTEXT.to_vec()
         } else if takes_long {
             TAKES_LONG.to_vec()

@@ -144,10 +144,10 @@ impl Driver {
         options: DriverOptions,
     ) -> (Self, RegionLinks) {
         let now = event_loop.host.now();
-        peer.serve(&machine);
         peer.time = Arc::clone(&event_loop.time);
         peer.time.observe(machine.dataset().read().now_ms(), now);
         peer.log_pin.clone_from(&options.log_pin);
+        peer.start(&machine, now);
         let inbox = Arc::new(Inbox::new(Arc::clone(&event_loop.calls)));
         let reports = Arc::clone(&inbox);
         let worker = WorkerLink::new(move |report| reports.push(StoreMessage::Worker(report)));

@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once};
 
-use keyspace::dataset::ReceivedValues;
 use node::services::{Shared, cache, pubsub};
 use ops::cluster::identity::Identity;
 use ops::cluster::{bootstrap_guard, next_start, rivals};
@@ -146,11 +145,8 @@ impl transport::Handler for LinkHandler {
         }
     }
 
-    fn value_sink(&self) -> Box<dyn ValueSink> {
-        let shared = Arc::clone(&self.shared);
-        Box::new(ReceivedValues::new(move |bytes| {
-            cache::has_room_for_snapshot(&shared, bytes)
-        }))
+    fn value_sink(&self, region: RegionId) -> Box<dyn ValueSink> {
+        Box::new(cache::receive_values(&self.shared, region))
     }
 
     fn writing_ns(&self) -> u64 {

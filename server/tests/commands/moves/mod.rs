@@ -20,11 +20,11 @@ use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Move, MovedKey, ShardCommandResult, SlotRange};
 use storage::shard::{Slots, slot_of};
 
-use super::load::{self, Load, TAGS, comparable, entry, seeds};
+use super::load::{self, Load, TAGS, comparable, entry, is_memory_only, seeds};
 use super::random::{Arguments, text};
 use super::replica::Replica;
 
-const SEEDS: Range<u64> = 0..18;
+const SEEDS: Range<u64> = 0..27;
 const MOVES: usize = 8;
 const REGIONS: usize = 3;
 
@@ -59,6 +59,11 @@ impl Trial {
             now_ms: 1_700_000_000_000,
             carried: BTreeSet::new(),
         };
+        if is_memory_only(seed) {
+            // One Region may keep its records, as while the mode is turned on.
+            let count = REGIONS - seed as usize % 2;
+            (trial.regions[..count].iter_mut()).for_each(Replica::omit_values);
+        }
         for nth in 0..300 {
             trial.any_command(None);
             if nth == 150 {

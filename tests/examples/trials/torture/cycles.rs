@@ -73,7 +73,7 @@ pub(crate) struct Options {
     #[arg(long, requires = "placed")]
     root_voters: Option<u32>,
     /// The nodes run with `memory-only yes`. One node is killed in a cycle at most, and others stop cleanly instead.
-    #[arg(long, conflicts_with = "sharded")]
+    #[arg(long)]
     memory_only: bool,
 }
 

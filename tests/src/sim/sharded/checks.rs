@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use keyspace::dataset::Dataset;
 use prost::Message;
 use raftstore::Members;
 use raftstore::cut::Cutting;
@@ -11,6 +12,8 @@ use storage::ids::{LogIndex, RegionId, Slot, StoreId};
 use storage::proto::command::RaftCmdRequest;
 use storage::proto::command::commit_step::Step;
 use storage::proto::shard::shard_command::Action;
+use storage::proto::shard::{Catalog, CommitRecord, ShardState};
+use storage::proto::store::ClusterSettings;
 use storage::shard::commit::step_of;
 use storage::shard::{Shard, slot_of};
 
@@ -25,7 +28,7 @@ use crate::sim::replica::Running;
 /// The database that holds only the [`fixed_keys`].
 pub(super) const FIXED_DB: u32 = 1;
 
-/// Keys that are written before sharding, and never again. No power cut may lose them.
+/// Keys that are written before sharding, and never again. No power cut may lose them, except with their Region's memory.
 pub(super) fn fixed_keys() -> impl Iterator<Item = String> {
     (0..12).map(|number| format!("fixed:{number}"))
 }
@@ -147,6 +150,8 @@ pub struct Summary {
     pub joined: u64,
     /// Nodes that were removed.
     pub removed: u64,
+    /// How often a Region has lost its keys.
+    pub resets: u64,
 }
 
 impl std::iter::Sum for Summary {
@@ -173,6 +178,7 @@ impl std::iter::Sum for Summary {
             remote_outcomes: sum.remote_outcomes + run.remote_outcomes,
             joined: sum.joined + run.joined,
             removed: sum.removed + run.removed,
+            resets: sum.resets + run.resets,
         })
     }
 }
@@ -183,6 +189,8 @@ struct Committed {
     sent_ns: u64,
     /// When a replica first executed it.
     executed_ns: u64,
+    /// With `memory-only`, the state after it that does not depend on keys.
+    control: Option<ControlState>,
 }
 
 /// A record of everything that any replica has executed.
@@ -227,37 +235,79 @@ fn assert_apart(shard: &Shard, other: &Shard) {
     );
 }
 
-/// Panics unless DBSIZE counts exactly the Region's own keys. Keys that are moving in or out must not count.
-pub(super) fn assert_counts_own_keys(machine: &Machine) {
-    let shard = machine.shard();
-    let own = fixed_keys()
-        .filter(|key| shard.slots().has(slot_of(key.as_bytes())))
-        .count();
-    let counted = read(
-        &machine.dataset().read(),
-        &request_of(FIXED_DB, &["DBSIZE".to_owned()]),
-    );
-    assert_eq!(
-        counted,
-        format!(":{own}\r\n"),
-        "Region {} counts other keys than its own",
-        shard.region()
-    );
+/// The state that a Region keeps when it loses its keys.
+#[derive(Debug, PartialEq)]
+struct ControlState {
+    shard: ShardState,
+    commits: CommitRecord,
+    settings: ClusterSettings,
+    definitions: Catalog,
+}
+
+impl ControlState {
+    fn of(dataset: &Dataset) -> Self {
+        let mut shard = dataset.shard().to_state();
+        if let Some(open) = &mut shard.open {
+            (open.chunks, open.lacks_keys) = (0, false);
+        }
+        if let Some(map) = &mut shard.map {
+            map.since_ms = 0;
+        }
+        Self {
+            shard,
+            commits: dataset.commits().record(),
+            settings: dataset.catalog().settings().clone(),
+            definitions: dataset.definitions(),
+        }
+    }
 }
 
 impl Scene {
+    /// Panics unless DBSIZE counts exactly the Region's own keys. Keys that are moving in or out must not count.
+    pub(super) fn assert_counts_own_keys(&self, machine: &Machine) {
+        let shard = machine.shard();
+        let is_there = |key: &String| {
+            shard.slots().has(slot_of(key.as_bytes())) && !self.was_lost_since(key, 0)
+        };
+        let counted = read(
+            &machine.dataset().read(),
+            &request_of(FIXED_DB, &["DBSIZE".to_owned()]),
+        );
+        assert_eq!(
+            counted,
+            format!(":{}\r\n", fixed_keys().filter(is_there).count()),
+            "Region {} counts other keys than its own",
+            shard.region()
+        );
+    }
+
+    /// Checks that all replicas of a Region have the same control state after the entry at `index`, even if they have lost their keys.
+    pub(super) fn check_control_state(&self, machine: &Machine, index: LogIndex) {
+        let (dataset, mut record) = (machine.dataset().read(), self.record.borrow_mut());
+        let (region, state) = (dataset.region(), ControlState::of(&dataset));
+        let committed = record.entries.get_mut(&(region, index.get()));
+        match &mut committed.expect("it was checked before").control {
+            Some(known) => assert_eq!(
+                *known, state,
+                "replicas of Region {region} differ in their control state at {index}"
+            ),
+            none => *none = Some(state),
+        }
+    }
+
     /// Checks that all replicas of a Region apply the same entry at each index.
     pub(super) fn check_entry(&self, region: RegionId, entry: AppliedEntry) {
         let (mut record, index) = (self.record.borrow_mut(), entry.index);
         if let Some(Committed { entry: known, .. }) = record.entries.get(&(region, index)) {
             let (first, second) = (known.term, entry.term);
-            let is_same = first == second && known.data == entry.data;
+            let both = known.data.as_ref().zip(entry.data.as_ref());
+            let is_same = first == second && both.is_none_or(|(one, other)| one == other);
             return assert!(
                 is_same,
                 "index {index} of Region {region} was committed in term {first} and, with another entry, in term {second}"
             );
         }
-        let requests = RaftCmdRequest::decode(entry.data.clone().expect("no stub"))
+        let requests = RaftCmdRequest::decode(entry.data.clone().unwrap_or_default())
             .expect("an entry")
             .requests;
         for action in requests
@@ -275,6 +325,7 @@ impl Scene {
         record.entries.insert(
             (region, index),
             Committed {
+                control: None,
                 entry,
                 sent_ns,
                 executed_ns: self.tasks.time_ns(),
@@ -316,7 +367,9 @@ impl Scene {
                 );
             }
         }
-        assert_counts_own_keys(machine);
+        if !machine.memory_only().is_witness() {
+            self.assert_counts_own_keys(machine);
+        }
     }
 
     /// The node `at` has applied the entry at `index`, so a read under another node's lease must see it too. Sabotages that break leases

@@ -30,6 +30,12 @@ const CLIENTS: usize = 3;
 /// Nodes with greater ids have no clients. Even quiet ones would slow a large cluster down.
 const LAST_WITH_CLIENTS: u64 = 16;
 
+/// See [`Store::read_by_undone_script`]. `ARGV[1]` is the register.
+pub(super) const UNDONE_SCRIPT: &str = "local old = redis.call('getset', ARGV[1], 'garbage')
+    redis.call('get', 'elsewhere')
+    if old then redis.call('set', ARGV[1], old) else redis.call('del', ARGV[1]) end
+    return old";
+
 /// A pipeline of commands whose arguments have no spaces.
 pub(super) fn request_of(db: u32, lines: &[String]) -> Request {
     let mut commands = BytesMut::new();
@@ -93,6 +99,9 @@ impl Store {
     async fn ask_anything(self: &Rc<Self>) {
         match self.scene.any(0..16) {
             0..4 => self.pipeline().await,
+            4 if self.scene.options.memory_only => {
+                self.read_by_undone_script(self.any_register()).await
+            }
             4 | 5 => drop(self.perform(self.any_register(), Client::Read).await),
             6 | 7 => {
                 let [from, to] = [(); 2].map(|()| self.scene.any(0..ACCOUNTS.into()) as u8);
@@ -175,6 +184,27 @@ impl Store {
         self.settle(id, outcome_of(&self.ask(request, 1).await[0]))
     }
 
+    /// Reads a register by a script that overwrites it, leaves its slot, and restores it. A sharded cluster undoes the first run.
+    pub(super) async fn read_by_undone_script(self: &Rc<Self>, key: u8) {
+        let (id, name, mut commands) = (
+            self.invoke(key, Client::Read),
+            key_name(key),
+            BytesMut::new(),
+        );
+        let tagged = format!("{{{name}}}");
+        client::push_script(
+            &mut commands,
+            UNDONE_SCRIPT,
+            1,
+            &[tagged.as_bytes(), name.as_bytes()],
+        );
+        let request = Request {
+            commands: commands.freeze(),
+            ..request_of(0, &[])
+        };
+        self.settle(id, outcome_of(&self.ask(request, 1).await[0]));
+    }
+
     async fn audit(self: &Rc<Self>) {
         let names: Vec<_> = (0..ACCOUNTS).map(account).collect();
         let replies = self
@@ -199,7 +229,7 @@ impl Store {
         let (lines, asked): (Vec<_>, Vec<_>) = (0..self.scene.any(2..8))
             .map(|_| self.any_command(keys))
             .unzip();
-        let mut positions = BTreeMap::new();
+        let (mut positions, asked_ns) = (BTreeMap::new(), self.scene.tasks.time_ns());
         for (asked, reply) in asked
             .into_iter()
             .zip(self.ask(request_of(0, &lines), lines.len()).await)
@@ -215,7 +245,8 @@ impl Store {
                 }
                 (Asked::Position(key), Some(position)) => {
                     assert!(
-                        positions.insert(key, position) < Some(position),
+                        positions.insert(key, position) < Some(position)
+                            || self.scene.was_lost_since(&key_name(key), asked_ns),
                         "a command has overtaken another one of its slot: {lines:?}"
                     );
                 }

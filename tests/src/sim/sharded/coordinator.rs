@@ -27,16 +27,23 @@ pub(super) struct SimNode(pub(super) Rc<Store>);
 /// The replicas that a node reaches, its own first. A run takes no simulated time, so it reads them directly.
 struct Replicas {
     batch: u64,
+    sabotage: Sabotage,
     by_region: BTreeMap<RegionId, Vec<Machine>>,
 }
 
 impl Participants for Replicas {
     fn read(&self, region: RegionId, query: &HeldQuery) -> Option<HeldPage> {
         let read = |it: &Machine| {
-            it.dataset()
-                .read()
-                .read_held(self.batch, query)
-                .expect("the engine works")
+            let dataset = it.dataset().read();
+            let page = match dataset.commits().held() {
+                Some(held)
+                    if dataset.is_witness() && self.sabotage == Sabotage::ReadHeldAtWitness =>
+                {
+                    dataset.read_page(query, &held.slots).map(Some)
+                }
+                _ => dataset.read_held(self.batch, query),
+            };
+            page.expect("the engine works")
         };
         self.by_region.get(&region)?.iter().find_map(read)
     }
@@ -153,7 +160,11 @@ impl CoordinatorNode for SimNode {
                     .extend(store.machine(region));
             }
         }
-        Box::new(Replicas { batch, by_region })
+        Box::new(Replicas {
+            batch,
+            sabotage: own.scene.options.sabotage,
+            by_region,
+        })
     }
 
     async fn run_apart<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {

@@ -44,12 +44,12 @@ const LOCK_TOLERANCE_MS: u64 = 5;
 pub(super) struct Jobs {
     /// The number of jobs and pops so far.
     count: u64,
-    /// The list of each pop, with the jobs that it must hold. `None` while the outcome is unknown.
-    pops: BTreeMap<String, Option<Vec<Frame>>>,
+    /// The list of each pop, with the time of its request and the jobs that it must hold. `None` while the outcome is unknown.
+    pops: BTreeMap<String, (u64, Option<Vec<Frame>>)>,
     /// For each lock that was taken: when it was requested and when it was granted, in simulated time.
     locks: BTreeMap<u64, Vec<(u64, u64)>>,
-    /// The greatest size that a client has seen of each [set](super::sets).
-    pub(super) set_sizes: [usize; super::sets::SETS],
+    /// The greatest size that a client has seen of each [set](super::sets), and when it had asked.
+    pub(super) set_sizes: [(usize, u64); super::sets::SETS],
 }
 
 impl Jobs {
@@ -57,7 +57,7 @@ impl Jobs {
     pub(super) fn accept_loss(&mut self) {
         self.pops.clear();
         self.locks.clear();
-        self.set_sizes.fill(0);
+        self.set_sizes.fill((0, 0));
     }
 
     fn next_number(&mut self) -> u64 {
@@ -81,7 +81,12 @@ impl Store {
         let scene = &self.scene;
         let queue = format!("{{queue:{}}}", scene.any(0..QUEUES));
         let list = format!("{queue}:{}", scene.jobs.borrow_mut().next_number());
-        scene.jobs.borrow_mut().pops.insert(list.clone(), None);
+        let asked_ns = scene.tasks.time_ns();
+        scene
+            .jobs
+            .borrow_mut()
+            .pops
+            .insert(list.clone(), (asked_ns, None));
         let request = request_of(QUEUES_DB, &[format!("BLMOVE {queue} {list} LEFT LEFT 0")]);
         let to = match self.root().is_sharded() {
             true => Destination::Slot(Some(slot_of(queue.as_bytes()))),
@@ -101,12 +106,17 @@ impl Store {
             _ => Vec::new(),
         };
         tracing::info!(target: "sim", "a client of {} has moved {jobs:?} to {list}", self.id);
-        scene.jobs.borrow_mut().pops.insert(list, Some(jobs));
+        scene
+            .jobs
+            .borrow_mut()
+            .pops
+            .insert(list, (asked_ns, Some(jobs)));
     }
 
     pub(super) async fn check_pops(self: Rc<Self>) {
         let pops = std::mem::take(&mut self.scene.jobs.borrow_mut().pops);
-        for (list, expected) in pops {
+        for (list, (asked_ns, expected)) in pops {
+            let expected = expected.filter(|_| !self.scene.was_lost_since(&list, asked_ns));
             let reply = self
                 .ask(request_of(QUEUES_DB, &[format!("LRANGE {list} 0 -1")]), 1)
                 .await;
@@ -139,6 +149,9 @@ impl Store {
         for (other_asked_ns, other_granted_ns) in &*others {
             assert!(
                 !self.scene.has_right_clocks()
+                    || self
+                        .scene
+                        .was_lost_since(&format!("lock:{lock}"), asked_ns.min(*other_asked_ns))
                     || granted_ns >= other_asked_ns + least_ns
                     || *other_granted_ns >= asked_ns + least_ns,
                 "a lock has expired early: lock:{lock}, asked for at {other_asked_ns} ns and granted again at {granted_ns} ns"

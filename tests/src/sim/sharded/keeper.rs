@@ -49,10 +49,13 @@ impl Store {
 
     fn open(self: &Rc<Self>, region: RegionId, replica_id: u64) -> storage::Result<()> {
         let (scene, mut replicas) = (&self.scene, self.replicas.borrow_mut());
+        let root = replicas
+            .get(&FIRST_REGION)
+            .filter(|_| !self.breaks(Sabotage::IgnoreModeOfRoot));
         let running = self.node().open(
             region,
             replica_id,
-            replicas.get(&FIRST_REGION),
+            root,
             scene.tasks.time_ns(),
             scene.snapshots.path(),
             scene.options.sabotage,

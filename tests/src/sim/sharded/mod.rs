@@ -15,6 +15,7 @@
 //! | `transactions`, `coordinator` | clients whose transactions cross Regions; the node's side of their coordinator |
 //! | `balancing`, `members`, `duties` | the Root's leader; members and leaders that follow the map; moves, the catalog and cuts |
 //! | `cache` | eviction, and its checkers |
+//! | `memory_only`, `losses`, `injected` | `memory-only`: its background work and stops; which keys may be lost; bugs in its entries |
 //! | `checks`, `rest` | invariants after every entry; invariants at rest, when no work is left |
 //! | `world`, `placed`, [`swarm`] | the methods that tests call; those for placed clusters; random runs |
 //! | `large`, `meter` | clusters of hundreds of nodes; what an idle node costs |
@@ -25,10 +26,13 @@ mod checks;
 mod clients;
 mod coordinator;
 mod duties;
+mod injected;
 mod jobs;
 mod keeper;
 mod large;
+mod losses;
 mod members;
+mod memory_only;
 mod meter;
 mod placed;
 mod remote;

@@ -12,6 +12,7 @@ use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId, Term};
 use storage::proto::remote::{LeaderInfo, OutcomeQuery};
 
 use super::store::Store;
+use crate::sim::Sabotage;
 use crate::sim::route::SimRoute;
 
 impl Store {
@@ -99,9 +100,11 @@ impl Store {
             let machine = other.machine(region)?;
             let is_over =
                 question.is_dismissed || machine.pending_requests().has_passed(Term(origin.term));
-            machine
-                .kept_replies()
-                .outcome(&origin, LogIndex(question.since), is_over)
+            let since = match other.breaks(Sabotage::CallSkippedLost) {
+                true => LogIndex(u64::MAX),
+                false => LogIndex(question.since),
+            };
+            machine.kept_replies().outcome(&origin, since, is_over)
         };
         let ask = async |other| {
             while self.other_replicas(region).contains(&other) {

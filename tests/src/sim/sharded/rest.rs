@@ -9,7 +9,6 @@ use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, StoreId};
 use storage::proto::shard::Map;
 use storage::shard::Shard;
 
-use super::checks::assert_counts_own_keys;
 use super::jobs::has_locks;
 use super::placed::Placing;
 use super::scene::Scene;
@@ -96,7 +95,8 @@ impl Scene {
                 root_machine.as_ref().map(settings),
                 "Region {region} has another catalog"
             );
-            assert_counts_own_keys(&machine);
+            self.assert_counts_own_keys(&machine);
+            self.assert_has_functions(&machine);
             let first = state(&machine);
             for other in machines(region).skip(1) {
                 assert_eq!(state(&other), first, "replicas of Region {region} differ");
@@ -200,6 +200,13 @@ fn pending_work_of(
                 .iter()
                 .any(|store| store.inspect(region, |it| it.peer().applied()) != end),
             "a replica is behind",
+        ),
+        (
+            (stores.iter()).any(|it| {
+                it.machine(region)
+                    .is_some_and(|it| it.memory_only().is_witness())
+            }),
+            "a replica has no keys",
         ),
         (machine.shard().open().is_some(), "a move is open"),
         (has_locks(&machine), "a lock has not expired"),

@@ -93,11 +93,15 @@ impl NodeView for Store {
         own.filter(|_| route.remote().is_none())
     }
 
-    /// The route to a Region. A local replica that is joining or leaving is used only if it leads.
+    /// The route to a Region. A placed replica that is joining, is leaving or has no keys is used only if it leads.
     fn route(&self, region: RegionId) -> Option<SimRoute> {
         let root = self.root();
         let placement = root.map().placement(region);
-        let is_taken = placement.is_none_or(|it| it.taken().any(|store| store == self.id));
+        let is_witness = self
+            .machine(region)
+            .is_some_and(|it| it.memory_only().is_witness());
+        let is_taken =
+            placement.is_none_or(|it| !is_witness && it.taken().any(|store| store == self.id));
         let own = self.inspect(region, SimRoute::of);
         own.filter(|_| is_taken || self.leads(region))
             .or_else(|| placement.map(|_| SimRoute::Remote(self.remote(region))))
@@ -272,8 +276,7 @@ impl Store {
         executed?.ok()?.ok()?;
         let machine = self.machine(region)?;
         let (dataset, request) = (machine.dataset().read(), &batch.request);
-        let replies = dataset
-            .accepts(request)
+        let replies = (dataset.accepts(request) && !dataset.is_witness())
             .then(|| serve::read(&dataset, request))?;
         Some(serve::response(&machine, request, replies))
     }

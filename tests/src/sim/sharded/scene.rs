@@ -13,6 +13,7 @@ use storage::ids::{SLOT_COUNT, StoreId};
 use super::cache::Cache;
 use super::checks::{Record, Summary};
 use super::jobs::Jobs;
+use super::losses::Losses;
 use super::meter::Meter;
 use super::placed::Placing;
 use super::store::Store;
@@ -42,6 +43,7 @@ pub(super) struct Scene {
     /// The longest rest of a client between two cross-Region transactions.
     pub(super) most_rest_ms: Cell<u64>,
     pub(super) record: RefCell<Record>,
+    pub(super) losses: RefCell<Losses>,
     pub(super) summary: RefCell<Summary>,
     pub(super) meter: Meter,
     /// Whether clients send requests.
@@ -78,6 +80,7 @@ impl Scene {
             histories: Histories::default(),
             most_rest_ms: 120.into(),
             record: RefCell::default(),
+            losses: RefCell::default(),
             summary: RefCell::default(),
             meter: Meter::default(),
             has_load: false.into(),
@@ -138,7 +141,7 @@ impl Scene {
             self.options.durability,
             &mut self.rng.borrow_mut(),
         );
-        node.executes = self.options.executes;
+        (node.executes, node.memory_only) = (self.options.executes, self.options.memory_only);
         if self.has_right_clocks() {
             node.clock.wall_offset_ms = 0;
         }

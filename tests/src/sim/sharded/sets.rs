@@ -40,7 +40,7 @@ impl Store {
             takes_long: true,
             ..request_of(SETS_DB, &lines)
         };
-        let least = self.scene.jobs.borrow().set_sizes[nth];
+        let (least, since_ns) = self.scene.jobs.borrow().set_sizes[nth];
         let size = match self.ask(request, lines.len()).await.pop() {
             Some(Frame::Integer(size)) => size as usize,
             Some(Frame::Array(members)) => members.len(),
@@ -52,10 +52,12 @@ impl Store {
             other => panic!("unexpected reply {other:?}"),
         };
         assert!(
-            size >= least,
+            size >= least || self.scene.was_lost_since(&set, since_ns),
             "a set has lost members: {lines:?} saw {size} of {least}"
         );
         let known = &mut self.scene.jobs.borrow_mut().set_sizes[nth];
-        *known = size.max(*known);
+        if size > known.0 || self.scene.was_lost_since(&set, known.1) {
+            *known = (size, new);
+        }
     }
 }

@@ -16,10 +16,11 @@ use state_machine::Machine;
 use storage::ids::{FIRST_REGION, RegionId, StoreId, Term};
 use storage::proto::command::{RaftMessage, Request};
 use storage::shard::{Owners, Shard};
-use storage::snapshot::SnapshotSource;
+use storage::snapshot::{SnapshotChunk, SnapshotSource};
 use tokio::sync::{Notify, oneshot};
 
 use super::coordinator::SimNode;
+use super::injected::inject;
 use super::keeper::Kept;
 use super::scene::Scene;
 use super::tasks::Process;
@@ -85,7 +86,7 @@ impl Store {
         store.spawn(async |store| store.coordinator.run(&SimNode(Rc::clone(&store))).await);
         if scene.placing.is_some() {
             store.spawn(Self::join);
-        } else {
+        } else if !scene.options.memory_only {
             store.spawn(Self::take_cuts);
         }
         store.connect_clients();
@@ -223,6 +224,9 @@ impl Store {
             }
             for region in self.regions() {
                 self.sweep_expired(region);
+                if self.scene.options.memory_only {
+                    self.tend_records(region)?;
+                }
                 // A new member waits for a snapshot that lists it.
                 let is_new = |it: &Running| it.machine.dataset().read().has_new_configuration();
                 if self.inspect(region, is_new) == Some(true) {
@@ -366,19 +370,39 @@ impl Store {
         self: Rc<Self>,
         region: RegionId,
         message: RaftMessage,
-        source: SnapshotSource,
+        mut source: SnapshotSource,
     ) {
         let to = addressee(&message);
         self.scene.rest_ms(1..30).await;
+        let Some(chunks) = self.read_snapshot(&mut source).await else {
+            self.with_router(region, |it| it.report_snapshot(to, false));
+            return;
+        };
         let sent = self.call(to, async move |to| {
             to.scene.summary.borrow_mut().snapshots += 1;
             let path = to.scene.snapshots.path().join(to.id.to_string());
             to.with_router(region, |it| {
-                it.step_snapshot(message, snapshots::receive(&path, region, source));
+                it.step_snapshot(message, snapshots::receive(&path, region, &source, chunks));
             })
         });
         let ok = matches!(sent.await, Ok(Some(_)));
         self.with_router(region, |it| it.report_snapshot(to, ok));
+    }
+
+    /// Reads all chunks. A snapshot from memory takes time, so that entries are applied in all its phases. `None` if it is abandoned.
+    async fn read_snapshot(&self, source: &mut SnapshotSource) -> Option<Vec<SnapshotChunk>> {
+        let mut chunks = Vec::new();
+        loop {
+            match source.next_chunk() {
+                Ok(None) => return Some(chunks),
+                Ok(Some(chunk)) => chunks.push(chunk),
+                Err(storage::Error::Abandoned(_)) => return None,
+                Err(error) => panic!("cannot read a snapshot: {error}"),
+            }
+            if source.values().is_some() {
+                self.scene.rest_ms(0..2).await;
+            }
+        }
     }
 
     /// Does the work of a Region's apply worker until none is left.
@@ -412,13 +436,18 @@ impl Store {
     fn execute(self: &Rc<Self>, region: RegionId, task: ApplyTask) -> Option<()> {
         let (machine, mut applied) = (self.machine(region)?, None);
         self.scene.note_members(region, self.members(region)?);
-        for (entry, committed) in entries_of(&task).into_iter().zip(task.entries) {
+        for (entry, mut committed) in entries_of(&task).into_iter().zip(task.entries) {
             self.scene.check_entry(region, entry);
+            inject(&mut committed, &machine, self.scene.options.sabotage);
             let task = ApplyTask {
                 entries: vec![committed],
             };
             let result = self.scene.meter.charge(self.id, || task.execute(&machine));
             applied = result.expect("apply");
+            if self.scene.options.memory_only {
+                self.scene.note_losses(&machine);
+                self.scene.check_control_state(&machine, applied?.index);
+            }
             self.scene.check_slots(&machine, applied?.index);
             self.scene.check_leases(region, self.id, applied?.index);
         }

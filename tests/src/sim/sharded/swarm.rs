@@ -9,9 +9,10 @@ use storage::ids::{FIRST_REGION, SLOT_COUNT, StoreId};
 use storage::level::{self, Level};
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, Leaving, Owner};
+use storage::shard::commit::COORDINATOR_SLOT;
 
 use super::store::Store;
-use super::{MoveStep, Placing, ShardedWorld, Summary};
+use super::{CommitStep, MoveStep, Placing, ShardedWorld, Summary};
 use crate::sim::network::NetworkFaults;
 use crate::sim::power::End;
 use crate::sim::{Options, Sabotage};
@@ -79,6 +80,27 @@ pub fn run_cache(seed: u64, resource: Resource, policy: EvictionPolicy) -> Summa
 /// One run of a placed cluster. In addition, nodes stay away, join and are removed, and `shard-replicas` changes.
 pub fn run_placed(seed: u64, sabotage: Sabotage) -> Summary {
     let stores = PLACED_STORES[seed as usize % PLACED_STORES.len()];
+    run_placed_with(options(seed, stores, sabotage))
+}
+
+/// One run with `memory-only`, which is placed if the seed is odd. In addition, majorities crash during moves and cross-Region
+/// transactions, and nodes stop cleanly and change the directive.
+pub fn run_memory_only(seed: u64, sabotage: Sabotage) -> Summary {
+    let options = |stores: &[u64]| Options {
+        memory_only: true,
+        durability: Durability::Buffered,
+        ..options(seed, stores[seed as usize / 2 % stores.len()], sabotage)
+    };
+    if seed % 2 == 1 {
+        return run_placed_with(options(&PLACED_STORES));
+    }
+    let mut swarm = Swarm::begin(ShardedWorld::new(options(&STORES)));
+    swarm.run_rounds(ROUNDS);
+    swarm.world.finish()
+}
+
+fn run_placed_with(options: Options) -> Summary {
+    let seed = options.seed;
     let placing = Placing {
         // Some clusters are sharded first, and placed later.
         replicas: if seed % 11 == 10 { 0 } else { 3 },
@@ -86,10 +108,7 @@ pub fn run_placed(seed: u64, sabotage: Sabotage) -> Summary {
         replace_after_ms: 300,
         root_voters: [3, 9, 3, 5][seed as usize / 2 % 4],
     };
-    let mut swarm = Swarm::begin(ShardedWorld::placed(
-        options(seed, stores, sabotage),
-        placing,
-    ));
+    let mut swarm = Swarm::begin(ShardedWorld::placed(options, placing));
     for _ in 0..PLACED_ROUNDS {
         let mover = swarm.run_to_any_step();
         // Replicas move only while the balancer has time for them.
@@ -279,6 +298,9 @@ impl Swarm {
 
     /// Injects at most one new fault, or repairs one.
     fn trouble(&mut self, id: StoreId) {
+        if self.world.scene.options.memory_only && self.world.scene.any(0..6) == 0 {
+            return self.trouble_memory(id);
+        }
         let (other, scene) = (self.any_store(), &self.world.scene);
         let cut = |from, to| {
             tracing::info!(target: "sim", "cut from {from} to {to}");
@@ -320,6 +342,53 @@ impl Swarm {
             }
             (40..60, _) => self.world.restart_all(),
             _ => {}
+        }
+    }
+
+    /// Injects one of the faults that matter only with `memory-only`.
+    fn trouble_memory(&self, id: StoreId) {
+        let (world, scene) = (&self.world, &self.world.scene);
+        match (scene.any(0..12), scene.store(id)) {
+            (roll @ 0..4, Some(store)) => {
+                if roll < 2 {
+                    self.run_to_commit_step();
+                }
+                let root = store.root();
+                let coordinator = root.owners().of(COORDINATOR_SLOT).region;
+                let ends = root
+                    .map()
+                    .moves
+                    .iter()
+                    .flat_map(|it| [it.source, it.target]);
+                let regions: Vec<_> = ends.chain([coordinator, FIRST_REGION.get()]).collect();
+                let region = regions[scene.any(0..regions.len() as u64) as usize];
+                // With a survivor, a Reset takes seconds.
+                let count = world.stores_with(region).len();
+                world.kill_replicas(
+                    region,
+                    if scene.any(0..4) == 0 {
+                        count / 2 + 1
+                    } else {
+                        count
+                    },
+                );
+                world.restart_all();
+            }
+            (4..6, _) => world.begin_stop(id),
+            (6, _) => world.set_memory_only(id.get(), scene.any(0..4) > 0),
+            (7..10, Some(store)) => drop(store.spawn(Store::load_library)),
+            _ => world.restart_all(),
+        }
+    }
+
+    /// Lets some time pass, but stops at a chosen entry of a cross-Region transaction.
+    fn run_to_commit_step(&self) {
+        let scene = &self.world.scene;
+        let step = CommitStep::ALL[scene.any(0..CommitStep::ALL.len() as u64) as usize];
+        let end_ns = scene.tasks.time_ns() + 300_000_000;
+        scene.record.borrow_mut().commit_steps.clear();
+        while scene.tasks.step_until(end_ns) && !scene.record.borrow().commit_steps.contains(&step)
+        {
         }
     }
 

@@ -21,7 +21,7 @@ pub(super) struct Histories(RefCell<Vec<Rc<RefCell<History>>>>);
 impl Histories {
     fn current(&self) -> Rc<RefCell<History>> {
         let mut all = self.0.borrow_mut();
-        if all.last().is_none_or(|it| it.borrow().may_lose_writes) {
+        if all.last().is_none_or(|it| it.borrow().has_losses()) {
             let history = History::new(format!("log:{}:", all.len()));
             all.push(Rc::new(history.into()));
         }
@@ -31,6 +31,13 @@ impl Histories {
     /// Unsynced entries may be lost. No transaction may be lost in part.
     pub(super) fn accept_loss(&self) {
         self.current().borrow_mut().may_lose_writes = true;
+    }
+
+    /// See [`History::note_loss`].
+    pub(super) fn note_loss(&self, is_lost: impl Fn(&str) -> bool, now_ns: u64) {
+        for history in &*self.0.borrow() {
+            history.borrow_mut().note_loss(&is_lost, now_ns);
+        }
     }
 }
 

@@ -9,18 +9,18 @@ pub mod mark;
 mod vote;
 
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use base::config::Settings;
 use base::config::kind::{Choice, format_memory};
 use futures_util::future::join_all;
-use keyspace::dataset::{CACHE_SETTING, CacheStatus};
+use keyspace::dataset::{CACHE_SETTING, CacheStatus, ReceivedValues};
 use os::allocator::resident;
 use os::logging::Recurring;
 use os::{beat, system};
-use storage::ids::FIRST_REGION;
+use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::command::SettingChange;
 
 use super::{Shared, settings};
@@ -58,7 +58,7 @@ async fn keep_room_in(shared: &Shared, region: &Arc<Region>) -> Infallible {
             note_lack_of_memory(shared);
         }
         if !region.is_witness() {
-            (shared.store.counters.snapshot_room_bytes).store(0, Ordering::Relaxed);
+            region.snapshot_room_bytes.store(0, Ordering::Relaxed);
         }
         if !leads {
             evictor.give_up(region);
@@ -84,8 +84,26 @@ async fn keep_room_in(shared: &Shared, region: &Arc<Region>) -> Infallible {
     }
 }
 
+/// The receiver of a Region's snapshot from memory. Its values count towards `maxmemory` as they arrive, so a full node evicts keys of its
+/// other Regions in time.
+pub fn receive_values(shared: &Arc<Shared>, region: RegionId) -> ReceivedValues {
+    let (shared, reservation) = (Arc::clone(shared), OnceLock::new());
+    ReceivedValues::new(move |bytes| {
+        let reserve = || {
+            shared
+                .regions
+                .root()
+                .memory()
+                .capacity()
+                .arrival_reservation()
+        };
+        reservation.get_or_init(reserve).set(bytes);
+        has_room_for_snapshot(&shared, region, bytes)
+    })
+}
+
 /// Whether the process can hold the `bytes` that a snapshot from memory has brought so far. If not, it asks its leader for a smaller one.
-pub fn has_room_for_snapshot(shared: &Shared, bytes: u64) -> bool {
+fn has_room_for_snapshot(shared: &Shared, region: RegionId, bytes: u64) -> bool {
     /// The next snapshot must be smaller by this part, because the leader's data grows between two reports.
     const SPARE_PARTS: u64 = 8;
     let machine_bytes = shared.store.config.load().node_limits().machine_bytes;
@@ -94,8 +112,9 @@ pub fn has_room_for_snapshot(shared: &Shared, bytes: u64) -> bool {
     if budget.is_none_or(|budget_bytes| bytes <= budget_bytes) {
         return true;
     }
-    let room_bytes = &shared.store.counters.snapshot_room_bytes;
-    room_bytes.store(bytes - bytes / SPARE_PARTS, Ordering::Relaxed);
+    if let Some(region) = shared.regions.get(region) {
+        (region.snapshot_room_bytes).store(bytes - bytes / SPARE_PARTS, Ordering::Relaxed);
+    }
     note_lack_of_memory(shared);
     false
 }

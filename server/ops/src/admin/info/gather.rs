@@ -74,7 +74,7 @@ pub fn facts(shared: &Shared) -> InfoFacts {
             last_checkpoint_seconds: last_checkpoint_ms.unwrap_or(0) / 1000,
             saves,
             imports: shared.imports.facts(),
-            memory_only: root.memory_only(),
+            memory_only: shared.regions.memory_only(),
         },
         counters: counters(shared, &data, calls(&commands)),
         cpu: process::cpu_times(),

@@ -106,7 +106,9 @@ impl Node {
                 read_leases: Default::default(),
             };
             let storage = PeerStorage::open(engines, config.region, options).expect("opened");
-            Peer::new(config, storage, Arc::default(), now).expect("a Peer")
+            let mut peer = Peer::new(config, storage, Arc::default(), now).expect("a Peer");
+            peer.campaign_if_alone(now);
+            peer
         });
         let mut node = Self {
             raft,

@@ -84,6 +84,11 @@ impl Capacity {
         Headroom(self.share.headroom.share())
     }
 
+    /// An empty share of the node's data, for the values of a snapshot that is still arriving. Other Regions make room for them.
+    pub fn arrival_reservation(&self) -> SumShare {
+        self.share.weight.sum().share()
+    }
+
     /// An empty share of the memory that the node's long reads are using for their replies.
     pub fn reply_reservation(&self) -> SumShare {
         self.share.replies.share()

@@ -23,9 +23,7 @@ use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordKey};
 use crate::dataset::memory::capture::CaptureLinks;
-use crate::dataset::memory::collection::{ElementRecords, Incarnations};
 use crate::dataset::memory::slots::visit_some;
-use crate::types::{Edit, Limits};
 
 /// One step of a fill writes about this much. It holds the lock for under a millisecond.
 const STEP_BYTES: usize = 512 << 10;
@@ -123,24 +121,19 @@ impl Dataset {
         }
     }
 
+    /// Writes the elements of the collection at `key`, which has had no records, to `place`.
     #[cold]
-    fn write_omitted(&mut self, place: ElementPlace, at: Position, key: &[u8]) {
-        let (hasher, index) = (&self.hasher, LogIndex(self.applied.applied_index));
+    pub(in crate::dataset) fn write_omitted(
+        &mut self,
+        place: ElementPlace,
+        at: Position,
+        key: &[u8],
+    ) {
         let database = self.databases.of_mut(place.db);
-        database.edit(at, key, |entry, write_set, dead| {
+        database.edit(at, key, |entry, write_set, _| {
             entry.set_place(place);
-            let mut records = ElementRecords {
-                write_set,
-                dead,
-                hasher,
-                incarnations: &mut Incarnations { index, begun: 0 },
-                db: place.db,
-                slot: place.slot,
-                place: Some(place),
-                omits: false,
-            };
             if let Some((_, object)) = entry.collected() {
-                object.write_all(&mut Edit::new(&Limits::default(), hasher, 0, &mut records));
+                object.write_to(write_set, &self.hasher, place);
             }
         });
     }

@@ -14,8 +14,8 @@ use crate::dataset::format::record::{
 };
 use crate::types::table::{HashRange, LookupStage};
 use crate::types::{
-    self, Block, Collection, Draw, Edit, Elements, Encoding, Hash, KeyHasher, Kind, Large, Missing,
-    Records, Size, collected, expiries_of_meta,
+    self, Block, Collection, Draw, Edit, Elements, Encoding, Hash, KeyHasher, Kind, Large, Limits,
+    Missing, Records, Size, collected, expiries_of_meta,
 };
 
 /// The memory of an *ordinary* collection, at most. Writing or copying all of it takes a few milliseconds.
@@ -189,6 +189,28 @@ impl LargeValue {
     /// Whether it would be ordinary at twice its size.
     pub(crate) fn is_far_below_limit(&self) -> bool {
         self.memory_bytes() <= ORDINARY_MAX_BYTES / 2
+    }
+
+    /// Puts the records of all elements into `write_set`, at a `place` that has no records yet.
+    pub(crate) fn write_to(
+        &self,
+        write_set: &mut WriteSet,
+        hasher: &KeyHasher,
+        place: ElementPlace,
+    ) {
+        // No incarnation begins or ends.
+        let (index, begun) = (LogIndex(0), 0);
+        let mut records = ElementRecords {
+            write_set,
+            dead: &mut Vec::new(),
+            hasher,
+            incarnations: &mut Incarnations { index, begun },
+            db: place.db,
+            slot: place.slot,
+            place: Some(place),
+            omits: false,
+        };
+        self.write_all(&mut Edit::new(&Limits::default(), hasher, 0, &mut records));
     }
 
     /// Unwraps the collection if this is the only reference, and copies it otherwise.

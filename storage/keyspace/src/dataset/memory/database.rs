@@ -53,6 +53,8 @@ pub(crate) struct Database {
     pub(crate) discarded: Vec<Entry>,
     /// The snapshots from memory that need the values as they were.
     pub(crate) captures: CaptureLinks,
+    /// The values without records that have changed since the savepoint, as they were then.
+    pub(crate) saved_for_undo: Vec<Entry>,
     /// Entries in memory.
     pub(crate) resident: u64,
     entry_bytes: usize,
@@ -149,12 +151,33 @@ impl Database {
 
     /// Takes an entry out of memory. The caller updates the key counts.
     pub(crate) fn take(&mut self, at: Position, key: &[u8]) -> Option<Entry> {
-        self.captures.before_change(&self.slots, at);
+        self.save_former_value(at, key);
         let (entry, change) = self.slot_mut(at.slot)?.remove(at.hash, has(key))?;
         self.table_bytes = self.table_bytes.wrapping_add_signed(change);
         self.forget(at, &entry);
         before_change(&mut self.write_set, at, &entry, false);
         Some(entry)
+    }
+
+    /// Lets captures and the savepoint save a value that is about to change.
+    #[inline]
+    fn save_former_value(&mut self, at: Position, key: &[u8]) {
+        self.captures.before_change(&self.slots, at);
+        if self.write_set.undo.is_on && self.omits(at) {
+            self.save_for_undo(at, key);
+        }
+    }
+
+    /// The undo log restores records, so a value that has none is shared instead. An edit then copies it, once.
+    #[inline(never)]
+    fn save_for_undo(&mut self, at: Position, key: &[u8]) {
+        let table = self.slots.get_mut(usize::from(at.slot));
+        if let Some(entry) = table.and_then(|it| it.find_mut(at.hash, has(key)))
+            && !entry.has_element_records()
+            && self.write_set.undo.note_without_record(at, key)
+        {
+            self.saved_for_undo.extend(entry.share());
+        }
     }
 
     fn forget(&mut self, at: Position, entry: &Entry) {
@@ -253,7 +276,7 @@ impl Database {
         key: &[u8],
         change: impl FnOnce(&mut Entry) -> R,
     ) -> Option<R> {
-        self.captures.before_change(&self.slots, at);
+        self.save_former_value(at, key);
         let entry = self
             .slots
             .get_mut(usize::from(at.slot))?
@@ -278,7 +301,7 @@ impl Database {
         key: &[u8],
         change: impl FnOnce(&mut Entry, &mut WriteSet, &mut Vec<ElementPlace>) -> R,
     ) -> Option<R> {
-        self.captures.before_change(&self.slots, at);
+        self.save_former_value(at, key);
         let entry = self
             .slots
             .get_mut(usize::from(at.slot))?
@@ -300,10 +323,20 @@ impl Database {
         self.expiring = self.expiring + u64::from(new.is_some()) - u64::from(old.is_some());
     }
 
+    /// Counts a key that did not exist.
+    #[inline]
+    pub(crate) fn count_new(&mut self, at: Position, key: &[u8], expire_at_ms: Option<u64>) {
+        self.counts.add(at.slot);
+        self.count_expiring(None, expire_at_ms);
+        if self.write_set.undo.is_on && self.omits(at) {
+            // An outdated record must not pass for its former value.
+            self.write_set.undo.note_without_record(at, key);
+        }
+    }
+
     /// Adds a flat value that did not exist.
     pub(crate) fn create_flat(&mut self, at: Position, key: &[u8], parts: Flat<'_>, now_ms: u64) {
-        self.counts.add(at.slot);
-        self.count_expiring(None, parts.expire_at_ms);
+        self.count_new(at, key, parts.expire_at_ms);
         self.insert(at, Entry::flat(key, parts, Access::new(now_ms)));
     }
 

@@ -1,4 +1,4 @@
-//! The format in which a snapshot from memory carries what a partial checkpoint omits. It exists only on the network.
+//! The format in which a snapshot from memory carries what a partial checkpoint omits.
 //!
 //! A batch is a sequence of items. Integers are little endian. A *string* is its length as a varint, and its bytes.
 //!
@@ -10,6 +10,7 @@
 //! | collection | the same with its metadata as the value; then slot:u16, incarnation:u64, and one string with its elements |
 //!
 //! Each element is two strings: hash (big endian) and rest of its engine key, and its payload. Values come in no order.
+//! A slot move sends the elements of an omitted collection in the same form, so that part is also a format of the log.
 
 use std::sync::Arc;
 
@@ -72,13 +73,19 @@ pub(crate) fn put_value(
     let Some((place, object)) = entry.collected() else {
         return put_string(out, &[entry.bytes()]);
     };
-    let (mut meta, mut elements) = (Vec::new(), ElementWriter::default());
+    let mut meta = Vec::new();
     object.meta(&mut meta);
-    object.write_all(&mut Edit::new(&Limits::default(), hasher, 0, &mut elements));
     put_string(out, &[&meta]);
     out.put_u16_le(place.slot);
     out.put_u64_le(place.incarnation.0);
-    put_string(out, &[&elements.0]);
+    put_string(out, &[&encode_elements(object, hasher)]);
+}
+
+/// All elements of a collection, for [`load`].
+pub(crate) fn encode_elements(object: &LargeValue, hasher: &KeyHasher) -> Vec<u8> {
+    let mut elements = ElementWriter::default();
+    object.write_all(&mut Edit::new(&Limits::default(), hasher, 0, &mut elements));
+    elements.0
 }
 
 /// Takes the first item off a batch. `None` if it is malformed.
@@ -129,7 +136,7 @@ fn take_value<'b>(db: PhysicalDb, input: &mut &'b [u8]) -> Option<Item<'b>> {
 }
 
 /// Builds a collection as a load from the disk does, which gets the records in the order of their keys.
-fn load(kind: Kind, meta: &[u8], elements: &[u8]) -> Option<LargeValue> {
+pub(crate) fn load(kind: Kind, meta: &[u8], elements: &[u8]) -> Option<LargeValue> {
     let elements = Bytes::copy_from_slice(elements);
     let (mut input, mut records) = (&elements[..], Vec::new());
     while !input.is_empty() {

@@ -5,6 +5,7 @@
 //! 3. The source holds the slots, which stops all changes. After the next complete chunk, the target has exactly the source's data.
 //!
 //! A large collection is sent as its element records. It is never loaded, and a change resends only the elements that it has touched.
+//! With `memory-only`, a collection without records is sent whole, like a string.
 //!
 //! An export is local to one node, and ends with its process. The move is then aborted.
 
@@ -29,6 +30,8 @@ use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{
     self, ELEMENTS_PREFIX_BYTES, ElementPlace, LONG_KEY_BYTES, ParsedKey, PhysicalDb, RecordKey,
 };
+use crate::dataset::memory::entry::Entry;
+use crate::dataset::memory::value_stream;
 use crate::dataset::object::Object;
 use crate::types::{Encoding, Kind, Size};
 
@@ -54,7 +57,7 @@ pub struct Exported {
 
 impl Exported {
     fn push(&mut self, key: MovedKey) {
-        self.count(&key.key, key.payload.as_ref());
+        self.count(&key.key, key.all_elements.as_ref().or(key.payload.as_ref()));
         self.keys.push(key);
     }
 
@@ -136,9 +139,10 @@ struct Copying {
 }
 
 impl Dataset {
-    /// Begins to export the slots of the move `id`. `None` unless that is this Region's outgoing move.
+    /// Begins to export the slots of the move `id`. `None` unless that is this Region's outgoing move, and this replica has its keys.
     pub fn export(&mut self, id: u64) -> Option<Export> {
-        let slots = Slots::of(&self.shard.outgoing().filter(|plan| plan.id == id)?.slots);
+        let plan = self.shard.outgoing();
+        let slots = Slots::of(&plan.filter(|it| it.id == id && !self.is_witness())?.slots);
         let mut unvisited = VecDeque::new();
         for &db in self.databases.mapping.iter().take(DB_COUNT.into()) {
             let used = self.databases.used_slots(db, 0);
@@ -307,7 +311,15 @@ impl Export {
         chunk: &mut Exported,
     ) -> Result<()> {
         let record_key = RecordKey::new(&dataset.hasher, db, dataset.hasher.position(key), key);
-        let (head, place) = read(dataset, db, record_key.position, key)?;
+        let (mut head, mut place) = read(dataset, db, record_key.position, key)?;
+        if place.take_if(|it| !it.has_records()).is_some() {
+            let entry = dataset.database(db).find(record_key.position, key);
+            let encode = |(_, object)| value_stream::encode_elements(object, &dataset.hasher);
+            head.all_elements = entry
+                .and_then(Entry::collected)
+                .map(encode)
+                .map(Bytes::from);
+        }
         if record_key.is_cut() && head.payload.is_some() {
             self.known
                 .long_keys

@@ -74,6 +74,11 @@ impl Dataset {
         self.shard.accepts(request) && self.commits.blocker_of(request).is_none()
     }
 
+    /// Whether the held slots still have the keys that they had when the hold began.
+    pub(super) fn has_held_keys(&self) -> bool {
+        !self.commits.is_void() && !self.is_witness()
+    }
+
     /// Whether expiry and eviction may remove the keys of a slot.
     #[inline]
     pub(super) fn may_remove_from(&self, slot: Slot) -> bool {

@@ -15,7 +15,9 @@ use crate::dataset::cold::DiskPosition;
 use crate::dataset::cold::walk::{self, Range, WalkedKey};
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, PhysicalDb, RecordKey, Stored};
-use crate::dataset::memory::entry::Flat;
+use crate::dataset::memory::access::Access;
+use crate::dataset::memory::entry::{BoxedValue, Entry, Flat};
+use crate::dataset::memory::value_stream;
 use crate::dataset::sharded::export::{database_of, malformed, size_of_moved, type_of};
 
 use crate::types::Kind;
@@ -24,7 +26,7 @@ use crate::types::Kind;
 const PURGE_BYTES: usize = 4 << 20;
 
 impl Txn<'_> {
-    /// Copies a key from the move's source. A large collection gets only records, because it is incomplete until the last chunk.
+    /// Copies a key from the move's source. A collection that comes in pieces gets only records until the move is committed.
     pub(super) fn arrive(&mut self, moved: &MovedKey) -> Result<()> {
         let to = self.destination(moved)?;
         assert!(
@@ -70,6 +72,17 @@ impl Txn<'_> {
                 expire_at_ms,
             };
             self.write_new_flat(to, parts);
+            return Ok(());
+        }
+        if let Some(elements) = &moved.all_elements {
+            let object = value_stream::load(kind, payload, elements);
+            let object = object.ok_or_else(|| malformed("a malformed collection"))?;
+            let place = self.write_now(&object, to);
+            let (value, access) = (
+                BoxedValue::Elements { place, object },
+                Access::new(self.now_ms),
+            );
+            self.insert(to, Entry::large(key, value, expire_at_ms, access));
             return Ok(());
         }
         let place = self.place_of_arrival(to, moved)?;

@@ -44,11 +44,15 @@ impl Txn<'_> {
             && self.commits().hold(batch, region, slots)
     }
 
-    /// Ends a hold, and applies its change set. False if there is no such hold.
+    /// Ends a hold, and applies its change set unless the keys were lost. False if there is no such hold.
     pub fn release_slots(&mut self, changes: &ChangeSet) -> Result<bool> {
+        let has_keys = self.dataset.has_held_keys();
         let counts = self.commits().release(changes);
+        self.dataset.held_records.get_mut().clear();
         if counts {
             self.advance_time(changes.at_ms);
+        }
+        if counts && has_keys {
             self.apply_changes(changes)?;
         }
         Ok(counts)
@@ -126,9 +130,14 @@ impl Txn<'_> {
     fn change_in_memory(
         &mut self,
         to: TransferDestination<'_>,
-        place: ElementPlace,
+        mut place: ElementPlace,
         moved: &MovedKey,
     ) -> Result<()> {
+        if !place.has_records() {
+            // With records, the next batch reads and writes only the elements that it needs.
+            place = place.with_records(true);
+            self.dataset.write_omitted(place, to.at, to.key);
+        }
         let outline = self.put_moved_elements(place, moved)?;
         let (record_key, level) = (self.record_key(to.db, to.at, to.key), self.level());
         let database = self.dataset.database_mut(to.db);

@@ -245,7 +245,7 @@ impl Txn<'_> {
             }
             (Parts::Large(_), None) => return Err(wrong_type(key)),
         };
-        database.counts.add(at.slot);
+        database.count_new(at, key, None);
         database.insert(at, entry);
         self.note_new(db, key);
         self.write_back_later(db, at, key, true);

@@ -2,6 +2,7 @@
 //!
 //! Memory is a cache of the records, so no data type takes part. A rollback deletes the changed keys, and writes their former records
 //! again. A large collection is cold afterwards. Loads, moves and search indexes see these writes like any others.
+//! With `memory-only`, a value that has no records is kept as it was, and is put back.
 //!
 //! WATCH and tracking still take the keys as changed. No database may be flushed or swapped while a savepoint is set.
 
@@ -60,7 +61,9 @@ impl Txn<'_> {
     /// Keeps the writes since the savepoint.
     pub fn release_savepoint(&mut self) {
         for (db, _) in self.savepoint.iter().flat_map(|it| &it.databases) {
-            self.dataset.database_mut(*db).write_set.undo.end();
+            let database = self.dataset.database_mut(*db);
+            database.write_set.undo.end();
+            database.saved_for_undo.clear();
         }
         self.savepoint = None;
     }
@@ -111,6 +114,7 @@ impl Txn<'_> {
                 }
             }
         }
+        self.restore_omitted(db);
         let database = self.dataset.database_mut(db);
         database
             .dead
@@ -134,6 +138,21 @@ impl Txn<'_> {
             self.put_element_record(place, kind, &key, record.as_deref(), true)?;
         }
         Ok(())
+    }
+
+    /// Puts back the values that had no records. Their keys are deleted already.
+    fn restore_omitted(&mut self, db: PhysicalDb) {
+        for mut entry in std::mem::take(&mut self.dataset.database_mut(db).saved_for_undo) {
+            let key = &entry.key().to_vec();
+            let at = self.position(key);
+            let to = TransferDestination { db, at, key };
+            if let Some((_, object)) = entry.collected() {
+                // Its old incarnation may have got records meanwhile, which a cleanup will delete.
+                let place = self.write_now(object, to);
+                entry.set_place(place);
+            }
+            self.insert(to, entry);
+        }
     }
 
     /// The record that a key had at the savepoint. `None` if it did not exist.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use storage::Result;
 use storage::ids::{RegionId, StoreId};
-use storage::level::Level;
+use storage::level::{Level, SHARDED_MEMORY_ONLY};
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Decision, MoveChunk, Owner, ShardCommand};
 use storage::shard::commit::COORDINATOR_SLOT;
@@ -35,7 +35,9 @@ impl Txn<'_> {
             Some(Action::Commit(id)) => self.shard().commit(*id),
             Some(Action::Abort(id)) => self.shard().abort(*id),
             Some(Action::Expect(plan)) => {
-                self.dataset.count_keys_in(&plan.slots) == 0 && self.shard().expect(plan)
+                let is_empty = self.dataset.count_keys_in(&plan.slots) == 0;
+                let is_open = (is_empty || self.ignores_keys()) && self.shard().expect(plan);
+                is_open && is_empty
             }
             Some(Action::Chunk(chunk)) => self.take_chunk(chunk)?,
             Some(Action::Release(decision)) => self.release(decision),
@@ -84,13 +86,21 @@ impl Txn<'_> {
     pub fn become_recovered(&mut self, recovered: RegionId, owners: &[Owner]) {
         self.shard().become_recovered(recovered, owners);
         self.commits().forget_term();
+        // The Root has counted them for the lost Region.
+        self.dataset.applied.resets = 0;
     }
 
     pub(super) fn shard(&mut self) -> &mut Shard {
         Arc::make_mut(&mut self.dataset.shard)
     }
 
-    /// Applies one chunk of a move. After the last chunk the target holds the slots, if it has as many keys as the source.
+    /// Whether a check of the keys decides only the reply to a shard command, and not its effect. A witness then reaches the same state as
+    /// the other replicas. The mover aborts a move after a negative reply.
+    fn ignores_keys(&self) -> bool {
+        self.level() >= SHARDED_MEMORY_ONLY
+    }
+
+    /// Applies one chunk of a move. After the last chunk the target holds the slots. Returns false unless it has as many keys as the source.
     fn take_chunk(&mut self, chunk: &MoveChunk) -> Result<bool> {
         let shard = Arc::clone(&self.dataset.shard);
         let (Some(plan), Some(open)) = (
@@ -99,21 +109,31 @@ impl Txn<'_> {
         ) else {
             return Ok(false);
         };
-        if chunk.number < open.chunks {
-            // The chunk is a duplicate, and gets the same result as before.
-            return Ok(chunk.total_keys.is_none() || open.is_held);
+        let must_hold = chunk.total_keys.is_some() && self.ignores_keys();
+        let is_next = chunk.number == open.chunks
+            && Level(chunk.level) <= self.level()
+            && !self.dataset.is_witness();
+        if open.is_held || !(is_next || must_hold) {
+            // A duplicate gets the same result as before.
+            let is_duplicate = chunk.number < open.chunks;
+            return Ok(is_duplicate && (chunk.total_keys.is_none() || shard.has_arrived()));
         }
-        if chunk.number > open.chunks || open.is_held || Level(chunk.level) > self.level() {
-            return Ok(false);
+        if is_next {
+            chunk.keys.iter().try_for_each(|key| self.arrive(key))?;
+            self.shard().count_chunk();
         }
-        chunk.keys.iter().try_for_each(|key| self.arrive(key))?;
-        self.shard().count_chunk();
         if let Some(record) = &chunk.commits {
             self.commits().take_over(record);
         }
-        Ok(chunk.total_keys.is_none_or(|keys| {
-            keys == self.dataset.count_keys_in(&plan.slots) && self.shard().hold(plan.id)
-        }))
+        let Some(keys) = chunk.total_keys else {
+            return Ok(true);
+        };
+        let is_complete = is_next && keys == self.dataset.count_keys_in(&plan.slots);
+        if is_complete || must_hold {
+            self.shard().hold(plan.id);
+            self.shard().set_lacks_keys(!is_complete);
+        }
+        Ok(is_complete)
     }
 
     fn release(&mut self, decision: &Decision) -> bool {

@@ -318,7 +318,12 @@ impl Txn<'_> {
         self.write_now(object, to)
     }
 
-    fn write_now(&mut self, object: &LargeValue, to: TransferDestination<'_>) -> ElementPlace {
+    /// Gives the elements of an object a new incarnation, and writes their records unless they are omitted. Returns its place.
+    pub(super) fn write_now(
+        &mut self,
+        object: &LargeValue,
+        to: TransferDestination<'_>,
+    ) -> ElementPlace {
         let omits = self.dataset.database(to.db).omits(to.at) && object.is_ordinary();
         let place = self.new_place(to).with_records(!omits);
         if !omits {
@@ -376,7 +381,7 @@ impl Txn<'_> {
     }
 
     /// Like [`Self::create`], but notes no event or change.
-    fn insert(&mut self, to: TransferDestination<'_>, entry: Entry) {
+    pub(super) fn insert(&mut self, to: TransferDestination<'_>, entry: Entry) {
         self.count_new(to, entry.expire_at_ms());
         if let Some((_, object)) = entry.collected() {
             self.dataset.work.note_size(to.at.slot, object);
@@ -450,8 +455,7 @@ impl Txn<'_> {
 
     pub(super) fn count_new(&mut self, to: TransferDestination<'_>, expire_at_ms: Option<u64>) {
         let database = self.dataset.database_mut(to.db);
-        database.counts.add(to.at.slot);
-        database.count_expiring(None, expire_at_ms);
+        database.count_new(to.at, to.key, expire_at_ms);
     }
 
     fn note_created(&mut self, to: TransferDestination<'_>) {

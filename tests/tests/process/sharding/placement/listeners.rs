@@ -27,7 +27,7 @@ fn heard(client: &mut Client) -> String {
 }
 
 /// The key of the next invalidation; `None` for all keys.
-fn invalidated(client: &mut Client) -> Option<String> {
+pub(super) fn invalidated(client: &mut Client) -> Option<String> {
     Some(next(client).as_slice()?[0].as_str()?.to_owned())
 }
 

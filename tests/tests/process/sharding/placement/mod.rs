@@ -5,6 +5,7 @@ mod clients;
 mod health;
 mod listeners;
 mod maxdisk;
+mod memory_only;
 mod nodes;
 mod observers;
 mod recover;

@@ -10,7 +10,7 @@ use crate::backups::{files, wait_for};
 const LIBRARY: &str = "#!lua name=l\nredis.register_function('get', function(keys) return redis.call('get', keys[1]) end)";
 
 /// Sets a key of each Region to its own name, and returns the keys.
-fn fill(client: &mut Client, regions: &[Region]) -> Vec<String> {
+pub(super) fn fill(client: &mut Client, regions: &[Region]) -> Vec<String> {
     assert_eq!(client.text(&["FUNCTION", "LOAD", LIBRARY]), "l");
     let keys: Vec<_> = regions.iter().map(Region::tag).collect();
     for key in &keys {
@@ -20,7 +20,7 @@ fn fill(client: &mut Client, regions: &[Region]) -> Vec<String> {
 }
 
 /// Waits until all replicas of the Regions have everything.
-fn until_copied(cluster: &Placed, regions: &[Region]) {
+pub(super) fn until_copied(cluster: &Placed, regions: &[Region]) {
     for region in regions {
         let order = ["RAFT.DIGEST", &region.id.to_string()];
         let digest = |node: &u64| cluster.client(*node).call(&order).expect("a reply");
@@ -36,7 +36,7 @@ fn until_copied(cluster: &Placed, regions: &[Region]) {
 }
 
 /// Recovers a Region as soon as its nodes have noticed the loss. Returns the outlook and the reply.
-fn recover(client: &mut Client, region: &Region) -> [String; 2] {
+pub(super) fn recover(client: &mut Client, region: &Region) -> [String; 2] {
     let order = format!("RAFT.RECOVER REGION {}", region.id);
     let outlook = until("the Region has no leader", || {
         Some(say(client, &order)).filter(|it| it.contains("has no majority"))

@@ -31,8 +31,7 @@ pub(super) fn tracking(
         session.tracks = ClientTracking::default();
     } else if verb.eq_ignore_ascii_case(b"on") {
         let mode = options.mode(session.tracks.mode)?;
-        // A witness executes no writes, so it could not invalidate anything.
-        if shared.regions.root().is_witness() {
+        if shared.regions.misses_changes() {
             return Err(CommandError::reply(format!(
                 "LOADING {}",
                 storage::Error::NoKeys

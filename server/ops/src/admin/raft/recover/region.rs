@@ -200,10 +200,13 @@ impl<'a> RegionRecovery<'a> {
                 Some(plan) => slots = slots.without(&Slots::of(&plan.slots)),
                 None => {}
             }
+            if loss.best.as_ref().is_some_and(|(_, it)| it.is_witness) {
+                empty = empty.with(&slots);
+            }
             let replica = loss.shard();
             let arrived = replica
                 .incoming()
-                .filter(|it| replica.is_held() && slots.has_all(&it.slots));
+                .filter(|it| replica.has_arrived() && slots.has_all(&it.slots));
             let kept = replica
                 .slots()
                 .with(&Slots::of(arrived.map_or(&[], |plan| &plan.slots)));

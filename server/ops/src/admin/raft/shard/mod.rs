@@ -135,12 +135,6 @@ fn obstacles(shared: &Shared, reports: &Reports) -> Vec<Finding> {
             "End that first, with RAFT.SWITCH or REPLICAOF NO ONE",
         );
     }
-    if shared.store.config.load().memory_only {
-        add(
-            "sharding needs the keys on disk".to_owned(),
-            "First restart each node without memory-only",
-        );
-    }
     for report in &reports.answered {
         let node = report.store_id;
         if report.redis_replicas > 0 {

@@ -11,6 +11,7 @@ use hashbrown::HashTable;
 use smallvec::SmallVec;
 
 use super::{ChunkedRecords, LARGE, SHARED, SharedValue};
+use crate::dataset::format::position::Position;
 use crate::dataset::format::record::RecordKey;
 
 /// A log that has grown beyond this many bytes is freed, instead of being kept for the next savepoint.
@@ -79,20 +80,11 @@ impl UndoLog {
     /// Saves a record that is about to change.
     #[inline(never)]
     pub(super) fn note(&mut self, key: &RecordKey<'_>, records: &ChunkedRecords) {
-        // The table uses both ends of a hash.
-        let hash = u64::from(key.position.hash) << 32 | u64::from(key.position.hash);
-        let (is_element, bytes) = (key.of_key.is_none(), &mut self.bytes);
-        let name = append(
-            bytes,
-            key.of_key.map_or([key.head(), &key.rest], |key| [key, &[]]),
-        );
-        let is_same = |it: &SavedRecord| {
-            it.is_element == is_element && bytes.get(it.name.clone()) == bytes.get(name.clone())
-        };
-        if self.records.find(hash, is_same).is_some() {
-            return bytes.truncate(name.start);
-        }
-        let former = records.find(key).map_or(Former::Unwritten, |place| {
+        let name = key.of_key.map_or([key.head(), &key.rest], |key| [key, &[]]);
+        self.note_first(key.position, name, key.of_key.is_none(), |bytes| {
+            let Some(place) = records.find(key) else {
+                return Former::Unwritten;
+            };
             let value = match records.lengths(place).map(|it| it.value) {
                 Some(LARGE) => return Former::Marked,
                 Some(SHARED) => records.shared.get(&place).cloned().map(SavedValue::Shared),
@@ -102,13 +94,43 @@ impl UndoLog {
             };
             value.map_or(Former::Deleted, Former::Record)
         });
+    }
+
+    /// Notes that a key without a record is about to change. Returns false if it has changed before.
+    pub(crate) fn note_without_record(&mut self, at: Position, key: &[u8]) -> bool {
+        self.note_first(at, [key, &[]], false, |_| Former::Deleted)
+    }
+
+    /// Saves what `former` returns, unless the name is noted already. Returns whether it was not.
+    #[inline]
+    fn note_first(
+        &mut self,
+        at: Position,
+        name: [&[u8]; 2],
+        is_element: bool,
+        former: impl FnOnce(&mut Vec<u8>) -> Former<SavedValue>,
+    ) -> bool {
+        // The table uses both ends of a hash.
+        let (hash, bytes) = (
+            u64::from(at.hash) << 32 | u64::from(at.hash),
+            &mut self.bytes,
+        );
+        let name = append(bytes, name);
+        let is_same = |it: &SavedRecord| {
+            it.is_element == is_element && bytes.get(it.name.clone()) == bytes.get(name.clone())
+        };
+        if self.records.find(hash, is_same).is_some() {
+            bytes.truncate(name.start);
+            return false;
+        }
         let saved = SavedRecord {
             hash,
             is_element,
             name,
-            former,
+            former: former(bytes),
         };
         self.records.insert_unique(hash, saved, |it| it.hash);
+        true
     }
 
     /// Saves a large flat value that is about to change. A string that changes `in_place` reports to [`Self::note_overwrite`] instead.
