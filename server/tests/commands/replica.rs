@@ -22,6 +22,9 @@ pub(super) const NOW_MS: u64 = 1_700_000_000_000;
 /// The size of the write set at which a fill waits for a checkpoint.
 const FILL_BYTES: usize = 1 << 20;
 
+/// More keys than any test has.
+const ALL_KEYS: usize = 100_000;
+
 pub(super) struct Replica {
     pub(super) machine: Machine,
     pub(super) engine: Arc<MemoryEngine>,
@@ -56,10 +59,8 @@ impl Replica {
     /// From now on, values get no records, as with `memory-only`. A restart saves them first.
     pub(super) fn omit_values(&mut self) {
         self.is_memory_only = true;
-        while !self.machine.change().omits_values() {
-            self.warm(1000);
-            self.machine.change().step_records(true, FILL_BYTES);
-        }
+        self.warm(ALL_KEYS);
+        assert!(self.machine.change().omits_values());
     }
 
     /// Writes the records of all values, and a checkpoint.
@@ -201,6 +202,10 @@ impl Replica {
                 .install_loaded(load.read(|_| ()).unwrap().expect("it fits"))
                 .unwrap();
         }
+        if self.is_memory_only {
+            // It waits while keys are cold, such as those of a move that has not ended.
+            dataset.step_records(true, FILL_BYTES);
+        }
     }
 
     /// Opens the last checkpoint and replays the log, which must lead to the same state.
@@ -224,7 +229,7 @@ impl Replica {
         }
         assert_eq!(state(&self.machine), before, "after a replay");
         if self.is_memory_only {
-            self.omit_values();
+            self.warm(ALL_KEYS);
         }
     }
 }
