@@ -65,6 +65,16 @@ def test_a_cache_changes_to_tls_and_keeps_its_keys(release: Release, tmp_path: P
     assert isinstance(release.ask("PING"), redis.ConnectionError)
 
 
+def test_a_placed_cache_grows_and_keeps_its_keys(release: Release) -> None:
+    release.install(kind="cache", mode="placed", memory="300Mi", config={"regions-per-node": 1})
+    with checked_load(release):
+        release.upgrade(replicas=4)
+        release.await_nodes(4)
+        until("the new node has its share", lambda: release.info("raft_sharding") == ["balanced"] * 4)
+        release.lose_volume(1)
+    assert release.info("memory_only") == ["1"] * 4 and release.info("memory_only_resets") == ["0"] * 4
+
+
 def test_users_and_a_new_password_with_tls_and_shards(release: Release, tmp_path: Path) -> None:
     release.tls = {"ssl_ca_certs": make_certificates(release, tmp_path)["ssl_ca_certs"]}
     users = {"shop": "~shop:* +@all (~$$* +get)", "old": "+ping"}

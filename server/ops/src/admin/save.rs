@@ -109,8 +109,8 @@ pub(super) fn refuse_if_sharded(is_sharded: bool) -> CommandResult {
     match is_sharded {
         false => Ok(()),
         true => Err(CommandError::reply(
-            "ERR a sharded cluster writes no RDB file and feeds no replica. For a file, set backup-url, send RAFT.BACKUP and run \
-             tinykv-server --backup export FILE. Or send RAFT.SHARD OFF first",
+            "ERR a sharded cluster writes no RDB file and feeds no replica. For a file, set backup-url (not with memory-only), \
+             send RAFT.BACKUP and run tinykv-server --backup export FILE. Or send RAFT.SHARD OFF first",
         )),
     }
 }

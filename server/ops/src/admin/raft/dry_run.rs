@@ -8,7 +8,9 @@ use node::services::Shared;
 use os::logging::list;
 use raftstore::{Role, Status};
 use storage::ids::StoreId;
+use storage::proto::stats::Finding;
 
+use super::memory_fit::lack_of_memory;
 use crate::admin::info::text::human;
 
 /// The members that answer. The leader knows them from Raft, another node from its links.
@@ -135,6 +137,7 @@ struct Drain {
     free_bytes: u64,
     /// A Region that has no majority, and so cannot be copied.
     stopped: Option<u64>,
+    lack_of_memory: Option<Finding>,
 }
 
 impl Drain {
@@ -164,7 +167,9 @@ impl Drain {
         let stopped = own
             .clone()
             .find(|(_, it)| it.taken().filter(answers).count() <= it.taken().count() / 2);
+        let (copies, nodes) = (root.map().replicas.into(), status.nodes as u64 - 1);
         Some(Self {
+            lack_of_memory: lack_of_memory(shared, &reports, copies, nodes),
             stopped: stopped.map(|(id, _)| *id),
             regions: own.clone().count(),
             bytes: own.map(|(id, _)| bytes_of(*id)).sum(),
@@ -174,11 +179,12 @@ impl Drain {
 
     /// What the operator has to do first.
     fn obstacle(&self) -> Option<String> {
-        match self.stopped {
-            Some(id) => Some(format!(
+        match (self.stopped, &self.lack_of_memory) {
+            (Some(id), _) => Some(format!(
                 "Region {id} has no majority, so it cannot be copied. Start its nodes first"
             )),
-            None => (self.bytes > self.free_bytes)
+            (_, Some(Finding { problem, advice })) => Some(format!("But {problem}. {advice}")),
+            _ => (self.bytes > self.free_bytes)
                 .then(|| "First add a node, or free disk space".to_owned()),
         }
     }
@@ -189,7 +195,7 @@ impl fmt::Display for Drain {
         let (regions, bytes, free) = (self.regions, human(self.bytes), human(self.free_bytes));
         write!(
             f,
-            "its {regions} Regions with {bytes} go to the other nodes, which have {free} free"
+            "its {regions} Regions with {bytes} on disk go to the other nodes, which have {free} free"
         )
     }
 }

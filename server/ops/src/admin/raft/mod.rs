@@ -8,6 +8,7 @@
 mod dry_run;
 mod import;
 mod members;
+mod memory_fit;
 mod recover;
 mod report;
 mod settings;

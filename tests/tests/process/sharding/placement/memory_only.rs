@@ -161,6 +161,23 @@ fn a_full_cache_grows_and_shrinks_without_an_error() {
 }
 
 #[test]
+fn a_cache_that_cannot_evict_keeps_the_nodes_that_its_keys_need() {
+    let cluster = Placed::cache(4, &["--maxmemory", "16mb"]);
+    let (mut client, value) = (cluster.client(1), "x".repeat(10_000));
+    let is_full = |number: u32| client.text(&["SET", &number.to_string(), &value]) != "OK";
+    assert!((0..10_000).any(is_full));
+    for command in ["RAFT.NODE REMOVE 4", "RAFT.SHARD OFF"] {
+        for reply in [command, &format!("{command} DRYRUN")].map(|it| say(&mut client, it)) {
+            assert!(reply.contains("exceeds its maxmemory"), "{reply}");
+        }
+    }
+    assert_eq!(say(&mut client, "FLUSHALL"), "OK");
+    until("the keys fit", || {
+        (say(&mut client, "RAFT.SHARD OFF") == "OK").then_some(())
+    });
+}
+
+#[test]
 fn a_region_is_recovered_from_the_memory_of_its_last_replica() {
     let mut cluster = Placed::cache(5, &["--election-hold-ms", "30000"]);
     let regions = cluster.until_balanced();

@@ -17,6 +17,7 @@ use storage::proto::stats::affected::Effect;
 use super::obstacles;
 use super::status::Overview;
 use crate::admin::info::text::human;
+use crate::admin::raft::memory_fit::lack_of_memory;
 use crate::admin::raft::report::{CheckReport, listed};
 use crate::sharding::balancer::MOST_REGIONS;
 
@@ -277,12 +278,16 @@ fn explain(effect: Effect) -> (&'static str, &'static str, &'static str) {
 pub(super) async fn of_off(shared: &Shared) -> String {
     let mut report = CheckReport::default();
     report.turn_to("cluster");
-    let Some(overview) = Overview::of(shared, &Reports::on(Topic::State, shared).await) else {
+    let reports = Reports::on(Topic::State, shared).await;
+    let Some(overview) = Overview::of(shared, &reports) else {
         report.fine("it is not sharded, so nothing would change");
         return report.to_string();
     };
     for found in &overview.hindrances {
         report.obstacle(found.problem.trim_end_matches('.'), &found.advice);
+    }
+    if let Some(found) = lack_of_memory(shared, &reports.answered, 1, 1) {
+        report.obstacle(found.problem, format!("{}.", found.advice));
     }
     let others = || overview.regions.iter().skip(1);
     let slots: usize = others().map(|it| it.slots.len()).sum();

@@ -25,6 +25,7 @@ use storage::proto::shard::{Empty, Owner};
 use storage::proto::stats::Finding;
 use tokio::time::{sleep, timeout};
 
+use super::memory_fit::lack_of_memory;
 use super::{ReplyFormat, text_reply};
 use crate::admin::answer::{self, encode};
 
@@ -159,6 +160,10 @@ async fn turn_off(shared: &Shared) -> CommandResult {
         return Ok(());
     }
     check_not_copying(shared)?;
+    let reports = Reports::on(Topic::State, shared).await;
+    if let Some(Finding { problem, advice }) = lack_of_memory(shared, &reports.answered, 1, 1) {
+        return Err(CommandError::reply(format!("ERR {problem}. {advice}")));
+    }
     order(shared, Action::TurnOff(Empty {})).await
 }
 
