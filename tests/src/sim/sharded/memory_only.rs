@@ -161,6 +161,22 @@ impl ShardedWorld {
         }
     }
 
+    /// Waits until the nodes that have got SIGTERM have ended.
+    pub(super) fn finish_stops(&self) {
+        if !self.scene.options.memory_only {
+            return;
+        }
+        let is_stopping = |store: &Rc<Store>| {
+            let replicas = store.replicas.borrow();
+            replicas.values().any(|it| it.worker.stops.is_some())
+        };
+        // A stop begins at its task's first turn.
+        self.run_ms(1);
+        self.run_until("the end of the stopping nodes", || {
+            !self.scene.running().iter().any(is_stopping)
+        });
+    }
+
     /// Stops these nodes cleanly, all at once.
     pub fn stop(&self, stores: &[u64]) {
         stores.iter().for_each(|it| self.begin_stop(StoreId(*it)));

@@ -272,6 +272,7 @@ impl ShardedWorld {
         }
         scene.has_load.set(false);
         scene.absent.borrow_mut().clear();
+        self.finish_stops();
         self.restart_all();
         self.until_rest();
         scene.check_rest();
