@@ -57,7 +57,7 @@ check_nodes() {
     wanted=$(tinykv-server --version | sed -E 's/.* v=([0-9]+\.[0-9]+).*/\1/')
     api GET "$PODS?labelSelector=app.kubernetes.io/name=$NAME"
     # A downgrade is safe until the cluster's level has risen. It cannot rise while a node with the old image is left.
-    printf '%s\n' "$running" "$wanted" | sort --version-sort --check=quiet || [[ $info == *"raft_rollback_version:$wanted."* ]] ||
+    printf '%s\n' "$running" "$wanted" | sort --version-sort --check=quiet || [[ $info == *"raft_rollback_release:$wanted."* ]] ||
         grep -qxF "      image: $IMAGE" <<<"$answer" ||
         refuse "All nodes run $running, and $wanted cannot open their data. Keep the newer image."
     [[ ! $info =~ raft_shard_replicas:[1-9] ]] || mode=placed

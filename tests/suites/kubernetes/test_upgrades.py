@@ -67,11 +67,11 @@ def test_a_held_upgrade_is_rolled_back_and_a_finalized_one_is_not(release: Relea
     old = release.info("tinykv_version")
     with checked_load(release):
         release.upgrade(image={"tag": "local"}, holdUpgrade=True)
-        assert release.info("raft_rollback_version") == old
+        assert release.info("raft_rollback_release") == old
         release.upgrade(image={"tag": "released"}, holdUpgrade=False)
         assert release.info("tinykv_version") == old
         release.upgrade(image={"tag": "local"})
-        until("the level rises", lambda: release.info("raft_rollback_version") == ["none"] * 3)
+        until("the level rises", lambda: release.info("raft_rollback_release") == ["none"] * 3)
         release.refuses("Keep the newer image", image={"tag": "released"})
 
 

@@ -29,7 +29,9 @@ def main():
         if given.first:
             # Its tests count connections and commands, so the operator keeps away from it.
             cluster.nodes.remove(first)
-            first.kill()
+            # With memory-only, a killed node would begin without its keys, and refuse CLIENT TRACKING.
+            first.process.terminate()
+            first.process.wait()
             first.command += [*given.first, "--cluster-peers", "", "--cluster-port", first.port + 10000, "--dir", given.work / "node-1"]
             first.start()
         print("ready")

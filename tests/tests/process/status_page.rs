@@ -208,7 +208,7 @@ fn a_held_upgrade_is_shown_and_lasts_until_config_set_ends_it() {
     restart(&mut server, &[]);
     ok(&server, "SET key value");
     let state = || {
-        ["raft_level", "raft_hold_upgrade", "raft_rollback_version"]
+        ["raft_level", "raft_hold_upgrade", "raft_rollback_release"]
             .map(|field| server.client().info("raft", field))
     };
     let notices = || {
@@ -223,7 +223,7 @@ fn a_held_upgrade_is_shown_and_lasts_until_config_set_ends_it() {
     assert!(refusal.contains("ERR"), "{refusal}");
 
     ok(&server, "CONFIG SET hold-upgrade no");
-    shows(&server, "INFO raft", "raft_rollback_version:none");
+    shows(&server, "INFO raft", "raft_rollback_release:none");
     // The level never falls, so a new hold applies only to the next upgrade.
     ok(&server, "CONFIG SET hold-upgrade yes");
     assert_eq!(state(), [&level::NEWEST.to_string(), "1", "none"]);

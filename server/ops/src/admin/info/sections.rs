@@ -515,7 +515,7 @@ fn raft(facts: &InfoFacts, text: &mut Text) {
     text.field("raft_level", facts.level);
     text.flag("raft_hold_upgrade", facts.settings.hold_upgrade);
     text.field(
-        "raft_rollback_version",
+        "raft_rollback_release",
         version::rollback_version(facts.level).unwrap_or("none"),
     );
     text.field(

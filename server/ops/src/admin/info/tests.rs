@@ -246,4 +246,9 @@ fn the_version_and_the_modules_wait_for_their_level() {
 fn no_line_claims_to_be_another_server() {
     let text = render(&facts(), &["everything"]);
     assert!(!text.contains("valkey_version") && !text.contains("dragonfly_version"));
+    // Some clients parse every field with such a name.
+    for (_, version) in text.lines().filter_map(|it| it.split_once("_version:")) {
+        let is_number = |part: &str| part.parse::<u32>().is_ok();
+        assert!(version.split('.').all(is_number), "{version}");
+    }
 }
