@@ -27,7 +27,7 @@
 //! | 14 | members of the Root that do not vote |
 //! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands; payloads of future RDB versions; hosts for clients; shorter waits for frozen members; `maxdisk`; transactions across Regions; search |
 //! | 16 | reads without leases; CONFIG SET on one node overrides the others; checks and purges bounded in bytes; victims that must still have an expiry; scripts that leave their slot are undone; packed elements in change sets; `memory-only`; sizes in the records of collections; consumer groups, searches in lists, long trims and intersections on parts; long strings apart from their keys; synonyms, dictionaries, suggestions and settings of search, and more options of indexes |
-//! | 17 | a budget for DUMP; limits on the catalog, and entries with only the changed users; timestamps by the wall clock; a primary's write that fails in part stops its link; corrected RESTORE, XREAD `+`, XSETID, trims with DELREF, geospatial searches and ARLASTITEMS; snapshots from memory; a Reset that keeps functions and search indexes; `memory-only` with sharding; a connection for heartbeats; followers that limit their window; messages only to nodes with subscribers; writes that carry the version of the users |
+//! | 17 | a budget for DUMP; limits on the catalog, and entries with only the changed users; timestamps by the wall clock; a primary's write that fails in part stops its link; corrected RESTORE, XREAD `+`, XSETID, trims with DELREF, geospatial searches and ARLASTITEMS; snapshots from memory; a Reset that keeps functions and search indexes; `memory-only` with sharding; a connection for heartbeats; followers that limit their window; messages only to nodes with subscribers; writes that carry the version of the users; the commands, options, JSON paths and compact hashes of Redis 8.10 |
 
 use std::fmt;
 
@@ -292,6 +292,9 @@ pub const ANNOUNCED_SUBSCRIBERS: Level = Level(17);
 
 /// From here on a leader checks the version of the users with which a forwarded write was allowed. Execution is not affected.
 pub const CHECKED_USERS: Level = Level(17);
+
+/// From here on entries hold the commands, options and JSON paths of Redis 8.10, and RESTORE reads its compact hashes.
+pub const REDIS_8_10: Level = Level(17);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
