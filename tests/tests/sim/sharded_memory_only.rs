@@ -209,7 +209,7 @@ fn a_void_hold_that_applies_its_changes_is_noticed() {
 
 #[test]
 fn a_witness_that_answers_a_transaction_is_noticed() {
-    assert_noticed_in(0..20, "not serializable", |nth| {
+    assert_noticed_in(0..20, "a transaction is not whole", |nth| {
         crash_during_transactions(3 * nth, 1, Sabotage::ReadHeldAtWitness);
     });
 }
