@@ -59,7 +59,7 @@ class Executor:
         return found[0] if found else None
 
     def run(self, tests: list[str]) -> Iterator[tuple[str, Outcome]]:
-        """Runs one function, or methods of one class. The methods share an instance and its server, unless one of them is aborted."""
+        """Runs one function, or methods of one class. The methods share an instance and its server, until that is down."""
         left = list(tests)
         while left:
             for outcome in self.in_child(lambda: run_tests(list(left), self.log_of), self.log_of(left[0])):
@@ -150,13 +150,14 @@ def run_tests(tests: list[str], log_of: Callable[[str], Path]) -> Iterator[Outco
     def call(test: str) -> None:
         nonlocal instance
         if not is_class:
-            target(*[create_env()] if inspect.getfullargspec(target).args else [])
+            finish(target(*[create_env()] if inspect.getfullargspec(target).args else []))
             return
-        if instance is None:
+        env = Env.RTestInstance.currEnv
+        if instance is None or (env and not env.isUp()):
             instance = target() if resolve_spec(target) is None else target(create_env())
         getattr(instance, "setUp", lambda: None)()
         try:
-            getattr(instance, test.split(".")[1])()
+            finish(getattr(instance, test.split(".")[1])())
         finally:
             getattr(instance, "tearDown", lambda: None)()
 
@@ -175,6 +176,12 @@ def run_tests(tests: list[str], log_of: Callable[[str], Path]) -> Iterator[Outco
             outcome = Outcome.FAILED
         crashes = [each.take_crash() for each in servers.Servers.instances]
         yield Outcome.CRASHED if any(crashes) else outcome
+
+
+def finish(result: object) -> None:
+    """Runs a test that is a generator. RLTest counts such a test as passed without running it."""
+    if inspect.isgenerator(result):
+        list(result)
 
 
 def count_failed_assertions() -> Callable[[], int]:

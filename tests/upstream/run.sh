@@ -8,4 +8,5 @@
 
 need_pypi upstream
 begin_tests
-"$PYTHON" -B "$ROOT/tests/upstream/runner.py" --server "$TINYKV_BIN" "$@"
+# Each test imports its file again. The compiled files stay out of the tests' directory.
+PYTHONPYCACHEPREFIX=$CACHE/upstream/compiled "$PYTHON" "$ROOT/tests/upstream/runner.py" --server "$TINYKV_BIN" "$@"

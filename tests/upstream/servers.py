@@ -69,10 +69,12 @@ class Servers(StandardEnv):  # type: ignore[misc]
         return Path(self.dbDirPath, self._getFileName(role, ".log"))
 
     def createCmdArgs(self, role: str) -> list[str]:
-        """RLTest's command line, with directives instead of `--loadmodule`."""
+        """RLTest's command line, with directives instead of `--loadmodule`. A replica gets its primary when it has started."""
         modules, self.modulePath = self.modulePath, None
         command: list[str] = super().createCmdArgs(role)
         self.modulePath = modules
+        if "--slaveof" in command:
+            del command[command.index("--slaveof") : command.index("--slaveof") + 3]
         command += self.module.directives(" ".join(self.moduleArgs[0] if self.moduleArgs else []).split())
         own = {"bind": "127.0.0.1", "dir": self.directory / role, "logfile": self.log_path(role), "appendfsync": "no"}
         return command + [str(word) for name, value in own.items() for word in (f"--{name}", value)]
@@ -109,9 +111,12 @@ class Servers(StandardEnv):  # type: ignore[misc]
         while proc.poll() is None:
             try:
                 con.ping()
-                return
             except (redis.ConnectionError, redis.ResponseError):
                 time.sleep(POLL_SECONDS)
+                continue
+            if proc is self.slaveProcess:
+                con.replicaof("127.0.0.1", self.port)
+            return
         # As with a redis-server that ends at once, the test finds the environment down.
         print("the server did not start:", b"".join(proc.communicate()).decode(errors="replace").strip())
         if proc is self.masterProcess:
