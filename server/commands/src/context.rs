@@ -9,6 +9,7 @@ use storage::level::{COMMON_CURSORS, Level, WALL_CLOCK_TIMES};
 use storage::random;
 
 use crate::effects::Effects;
+use crate::spread::KeyTest;
 
 /// A read: one database at one logical time. Runs on a connection's thread under the shared lock, or inside an entry.
 pub struct ReadContext<'a> {
@@ -20,6 +21,8 @@ pub struct ReadContext<'a> {
     pub in_script: bool,
     /// The caller can run the command again without the lock: see [`Self::defers`].
     pub may_defer: bool,
+    /// For a [query](crate::spread::KeyQuery): whether its user may read a key that it has found. `None` allows all keys.
+    pub may_read: Option<KeyTest<'a>>,
     is_deferred: Cell<bool>,
     random: Cell<u64>,
 }
@@ -32,6 +35,7 @@ impl<'a> ReadContext<'a> {
             skew,
             in_script: false,
             may_defer: false,
+            may_read: None,
             is_deferred: Cell::new(false),
             random: Cell::new(seed),
         }

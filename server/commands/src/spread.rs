@@ -64,7 +64,8 @@ pub enum Cover {
 /// A command's name and arguments.
 type Words<'a> = &'a [&'a [u8]];
 
-type KeyTest<'a> = &'a dyn Fn(&[u8]) -> bool;
+/// A test of a key's name.
+pub type KeyTest<'a> = &'a dyn Fn(&[u8]) -> bool;
 
 /// A read that finds its keys by their labels.
 #[derive(Debug)]
@@ -75,6 +76,8 @@ pub struct KeyQuery {
     pub keys: fn(&View<'_>, Words<'_>) -> CommandResult<Vec<Vec<u8>>>,
     /// The command that each Region runs. Its reply in RESP2 is an array of *rows*: keys, or arrays that begin with a key.
     pub part: for<'a> fn(Words<'a>) -> CommandResult<Vec<&'a [u8]>>,
+    /// False if the rows are other words than keys. A row may then come more than once, and the order is that of the words.
+    pub has_keys: bool,
     /// Writes the reply, given the encoded rows of all Regions in the order of their keys.
     pub merge: fn(Words<'_>, rows: Words<'_>, Budget, &mut Writer<'_>) -> CommandResult,
 }

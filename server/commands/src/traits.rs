@@ -10,7 +10,7 @@ use super::needs::{KeyNeeds, NeedsFn};
 use super::spec::{Command, DataCommand, Flags, Group};
 use super::spread::{Cover, KeyQuery, Spread};
 use super::unchanged::Probe;
-use super::waiting::{Blocking, CountFn};
+use super::waiting::{Blocking, CountFn, ReadCursor};
 use super::work::{StepsFn, Work};
 
 /// Whether a command may take much longer than the size of its arguments suggests: seconds, on large collections. Such a command runs where
@@ -145,6 +145,8 @@ pub struct Traits {
     pub unix_time: Option<&'static UnixTime>,
     /// How it blocks when it finds nothing.
     pub waits: Option<Blocking>,
+    /// For a blocking read: the forms in which it waits, and ends its wait.
+    pub cursor: Option<&'static ReadCursor>,
     /// Counts, from its arguments, the elements that it adds to its last key. It can serve that many blocked clients.
     pub brings: Option<CountFn>,
     /// It changes a consumer group in a way that may unblock consumers.
@@ -194,6 +196,7 @@ impl Traits {
         whole_value: None,
         unix_time: None,
         waits: None,
+        cursor: None,
         brings: None,
         ends_waits: false,
         waits_on_purpose: false,

@@ -1,6 +1,6 @@
-//! Blocking commands: BLPOP and related commands, XREAD and XREADGROUP with BLOCK.
+//! Blocking commands: BLPOP and related commands, and XREAD, XREADGROUP and TS.READ with BLOCK.
 //!
-//! Their handlers never block: inside a transaction or a script they return null at once. `route::wait` decides which clients wait,
+//! Their handlers never block: inside a transaction or a script they reply at once. `route::wait` decides which clients wait,
 //! and where. The command's row ([`Blocking`]) gives it the keys, the timeout, and the test for available data.
 
 use keyspace::dataset::{Object, View};
@@ -85,6 +85,17 @@ impl Blocking {
     }
 }
 
+/// How a blocking read of one key fixes its position before it waits, and what it replies if the wait ends without enough data.
+#[derive(Debug)]
+pub struct ReadCursor {
+    /// The name of the command that reads the key's current position.
+    pub position: &'static str,
+    /// Builds the command that waits, from the client's arguments and the reply to `position`. It replies with null if it must wait.
+    pub waiting_form: fn(&[&[u8]], &[u8]) -> Vec<Vec<u8>>,
+    /// Builds the command that reads whatever is there, from the waiting form.
+    pub final_form: fn(&[&[u8]]) -> Vec<Vec<u8>>,
+}
+
 /// Checks the keys of a request for data. The arguments begin with the name.
 pub type ReadyFn = fn(&ReadContext<'_>, Keys, &[&[u8]]) -> storage::Result<Ready>;
 
@@ -105,6 +116,8 @@ pub enum Want {
     News(Box<[u8]>, Option<u64>),
     /// An entry of a stream, only to read it.
     Entries,
+    /// Samples of a time series, only to read them. The deletion of the key ends the wait too.
+    Samples,
 }
 
 /// The data that a key has for the blocked clients with one [`Want`].
@@ -116,9 +129,16 @@ pub enum Supply {
     From(u64),
     /// A stream with this last entry, or no entry. Each reader has its own position.
     UpTo(Option<StreamId>),
+    /// A value that any change may make sufficient. Each reader has its own condition.
+    Unknown,
 }
 
 impl Want {
+    /// Whether the blocked client only reads, and so needs no log entry.
+    pub fn only_reads(&self) -> bool {
+        matches!(self, Self::Entries | Self::Samples)
+    }
+
     /// Whether time alone can satisfy the condition, without a write.
     pub fn comes_with_time(&self) -> bool {
         matches!(self, Self::News(_, Some(_)))
@@ -135,6 +155,8 @@ impl Want {
             Self::SortedSet => return elements(Kind::ZSet),
             Self::News(group, claim_ms) => Some((group, *claim_ms)),
             Self::Entries => None,
+            Self::Samples if view.exists(key)? => return Ok(Supply::Unknown),
+            Self::Samples => return Ok(Supply::For(0)),
         };
         let object = view.peek_part(key, || match group {
             // If none is idle yet, the oldest tells when one will be.
@@ -183,6 +205,13 @@ impl<H: Copy> Command<H> {
     pub const fn waits(mut self, waits: Blocking) -> Self {
         self.traits.waits = Some(waits);
         self.flags(Flags::BLOCKING)
+    }
+
+    /// Makes it a blocking read with a cursor. As in Redis, a command of a module gets no flag for that.
+    pub const fn waits_with_cursor(mut self, waits: Blocking, cursor: &'static ReadCursor) -> Self {
+        self.traits.waits = Some(waits);
+        self.traits.cursor = Some(cursor);
+        self
     }
 
     /// The timeout of a request in milliseconds, 0 for none. `None` if the request does not block.

@@ -84,6 +84,16 @@ pub struct ApplyContext<'r> {
     pub abort: &'r Cell<Option<&'static str>>,
 }
 
+impl ApplyContext<'_> {
+    /// The request's user. The Redis server that the Region copies may do anything.
+    fn caller(&self) -> Caller {
+        match self.is_of_primary {
+            true => Caller::default(),
+            false => Caller::new(self.users, &self.applied_users.load().of_request(self.user)),
+        }
+    }
+}
+
 /// The options of reads under the shared lock, and the work that they leave until the lock is released.
 #[derive(Debug, Default)]
 pub struct ReadEffects {
@@ -223,7 +233,9 @@ impl<'a> Call<'a> {
         {
             return answer(out, |_| Err(error)).map(|()| Ran::Answered);
         }
+        let may_read = effects.caller.key_test(&view, *self);
         let mut context = ReadContext::new(view, seed, skew);
+        context.may_read = may_read.as_ref().map(|test| test as _);
         context.in_script = effects.in_script;
         context.may_defer = effects.may_defer && !effects.in_script;
         let ran = match self.command.handler.of(self.args) {
@@ -375,7 +387,10 @@ impl<'a> Call<'a> {
                 let view = txn.view().noting_missed(
                     context.reports_misses && txn.dataset().observers().records_events(),
                 );
+                let caller = self.command.traits.query.map(|_| context.caller());
+                let may_read = caller.as_ref().and_then(|it| it.key_test(&view, *self));
                 let mut ctx = ReadContext::new(view, seed, context.skew);
+                ctx.may_read = may_read.as_ref().map(|test| test as _);
                 ctx.in_script = context.in_script;
                 answer(out, |out| handler(&ctx, &mut cursor, out))?;
                 let missed = ctx.view.take_missed();
@@ -446,14 +461,7 @@ impl<'a> Call<'a> {
     #[cold]
     fn prepare_search(&self, txn: &mut Txn<'_>, context: &ApplyContext<'_>) -> CommandResult {
         txn.settle_indexes();
-        match context.is_of_primary {
-            true => Ok(()),
-            false => Caller::new(
-                context.users,
-                &context.applied_users.load().of_request(context.user),
-            )
-            .check_found_keys(&txn.view(), *self),
-        }
+        context.caller().check_found_keys(&txn.view(), *self)
     }
 
     /// The keys that the command names.

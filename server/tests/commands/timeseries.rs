@@ -112,6 +112,12 @@ fn a_series_and_its_rule_act_as_a_map() {
                 Vec::from_iter(expected)
             );
             assert_eq!(info(cluster, "t", "totalSamples"), model.len());
+            let count = model.range(from..).count();
+            for least in [count.max(1), count + 1] {
+                let reply = say(cluster, &format!("TS.READ t {from} BLOCK 1 {least}"));
+                let len = reply.as_slice().map(<[Frame]>::len);
+                assert_eq!(len, (least == count).then_some(count));
+            }
             assert_eq!(
                 say(cluster, "TS.RANGE {t}sum - + LATEST"),
                 say(cluster, "TS.RANGE t - + ALIGN 7 AGGREGATION sum 50")
@@ -182,6 +188,9 @@ fn a_query_by_label_leaves_the_lock_if_its_series_are_long_together() {
         ("TS.MRANGE - + FILTER number=1", false),
         ("TS.MGET FILTER all=yes", false),
         ("TS.QUERYINDEX all=yes", false),
+        ("TS.QUERYLABELS VALUES number", false),
+        ("TS.NRANGE 3 t0 t1 t2 - +", true),
+        ("TS.NRANGE 2 t0 t1 - + COUNT 1", false),
     ] {
         let args = Vec::from_iter(command.split(' ').map(str::as_bytes));
         assert_eq!(cluster.takes_long(&args), is_long, "{command}");

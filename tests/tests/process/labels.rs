@@ -8,7 +8,7 @@ use tests::process::{Client, Cluster, Server, until};
 
 use crate::dialects::{call, show};
 
-const QUERIES: [&str; 7] = [
+const QUERIES: [&str; 12] = [
     "TS.QUERYINDEX kind=raw room!=1",
     "TS.MGET SELECTED_LABELS room other FILTER kind=(raw,empty)",
     "TS.MRANGE - + WITHLABELS AGGREGATION min,avg 2 FILTER room=(0,2)",
@@ -16,6 +16,11 @@ const QUERIES: [&str; 7] = [
     "TS.MREVRANGE - + COUNT 2 FILTER kind=raw GROUPBY room REDUCE sum",
     "TS.MREVRANGE - + COUNT 1 AGGREGATION first 2 FILTER kind=raw GROUPBY room REDUCE max",
     "TS.MGET FILTER kind=none",
+    "TS.MRANGE - + SELECTED_LABELS room EXCLUDEEMPTY FILTER_BY_VALUE 0.2 1 FILTER kind=(raw,empty)",
+    "TS.QUERYLABELS LABELS",
+    "TS.QUERYLABELS VALUES room FILTER kind=raw room!=1",
+    "TS.NRANGE 3 s10 s11 s10 1 +",
+    "TS.NREVRANGE 3 s12 s13 s14 - + LATEST AGGREGATION first,last max avg 2",
 ];
 
 pub(super) fn start(options: &[&str]) -> (Server, Arc<TempDir>) {
@@ -79,6 +84,11 @@ fn assert_needs_permission(server: &Server) {
     assert_eq!(call(client, "TS.MGET FILTER kind=empty"), "[[empty [] []]]");
     assert_eq!(client.lines(&["TS.QUERYINDEX", "room=1"]).len(), 10);
     assert!(call(client, "TS.MGET FILTER room=1").starts_with("NOPERM TSDB"));
+    assert_eq!(call(client, "TS.QUERYLABELS LABELS"), "[kind]");
+    assert_eq!(call(client, "TS.QUERYLABELS VALUES kind"), "[empty]");
+    for command in ["TS.NRANGE 2 empty s1 - +", "TS.READ s1 - BLOCK 0 1"] {
+        assert!(call(client, command).starts_with("NOPERM"), "{command}");
+    }
 }
 
 #[test]
@@ -129,10 +139,19 @@ fn transactions_and_scripts_see_their_own_series_on_all_replicas() {
         )
         .starts_with("[OK NOPERM")
     );
+    let script =
+        "redis.call('set','seen',table.concat(redis.call('ts.querylabels','values','kind')))";
+    let commands = "AUTH some any; MULTI; SET set 2; TS.QUERYLABELS VALUES kind; EXEC";
+    let some = &mut follower.client();
+    assert_eq!(last(some, commands), "[OK [empty]]");
+    let read = "return redis.call('ts.querylabels','labels')";
+    assert_eq!(some.lines(&["EVAL_RO", read, "0"]), ["kind"]);
+    last(client, "ACL SETUSER some ~seen");
+    some.text(&["EVAL", script, "0"]);
     let before = answers(client);
     cluster.nodes[leader].kill();
     let client = &mut cluster.nodes[cluster.leader(Some(leader))].client();
-    assert_eq!(call(client, "GET found"), "2");
+    assert_eq!(call(client, "MGET found seen"), "[2 empty]");
     assert_eq!(answers(client), before);
 }
 
@@ -179,6 +198,7 @@ fn a_rule_works_across_regions() {
         r#"EVAL "redis.call('incr', KEYS[2]) return redis.pcall('ts.add', KEYS[1], 71, 9)" 2 {a} {a}n; GET {a}n"#,
         r#"EVAL_RO "return redis.call('ts.get', KEYS[1], 'latest')" 1 b"#,
         "MULTI; TS.GET b; TS.GET b LATEST; TS.GET b; EXEC; MULTI; TS.GET b; EXEC",
+        "TS.NRANGE 1 b - + LATEST; TS.NREVRANGE 2 b {a} - + LATEST",
         "TS.GET b; TS.INFO b; TS.DEL {a} 10 19",
         "RENAME {a} {a}2; RENAME {a}2 d; TS.ADD d 81 10",
     ] {

@@ -2,9 +2,14 @@
 //!
 //! Sums are formed in Redis's order, so that a Redis replica computes the same digits.
 
+use commands::error::CommandResult;
 use keyspace::types::series::AGGREGATORS;
 
+use super::words::{check, need};
 use super::{Sample, without_payload};
+
+/// Redis's limit for a list.
+const MAX_AGGREGATORS: usize = 16;
 
 /// A function of the samples in a bucket. The numbers are those of RDB files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
@@ -33,6 +38,31 @@ impl Aggregator {
             .iter()
             .position(|name| word.eq_ignore_ascii_case(name.as_bytes()))?;
         Self::try_from(nth as i32 + 1).ok()
+    }
+
+    /// Parses names that are separated by commas.
+    pub(crate) fn parse_list(list: &[u8]) -> CommandResult<Vec<Self>> {
+        const UNKNOWN: &str = "Unknown aggregation type";
+        check(!list.is_empty(), UNKNOWN)?;
+        let mut aggregators = Vec::new();
+        for name in list.split(|byte| *byte == b',') {
+            check(!name.is_empty(), "Empty aggregation type in list")?;
+            check(
+                aggregators.len() < MAX_AGGREGATORS,
+                "Too many aggregation types",
+            )?;
+            aggregators.push(need(Self::parse(name), UNKNOWN)?);
+        }
+        Ok(aggregators)
+    }
+
+    /// The aggregator that picks the same sample when the samples come newest first.
+    pub(crate) fn mirrored(self) -> Self {
+        match self {
+            Self::First => Self::Last,
+            Self::Last => Self::First,
+            other => other,
+        }
     }
 
     /// In lower case.

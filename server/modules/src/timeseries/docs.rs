@@ -1,4 +1,4 @@
-//! The COMMAND DOCS entries for commands on one series, sorted by name. The versions are those of Redis's module.
+//! The COMMAND DOCS entries for commands that name their series, sorted by name. The versions are those of Redis's module.
 
 use commands::docs::{Argument, Doc};
 
@@ -62,19 +62,32 @@ pub(super) const BY_VALUE: Argument =
         .after("FILTER_BY_VALUE")
         .optional();
 pub(super) const COUNT: Argument = Argument::integer("count").after("COUNT").optional();
+const ALIGN: Argument = Argument::string("align").after("ALIGN").optional();
+const AGGREGATORS: Argument = Argument::string("aggregators").after("AGGREGATION");
+const BUCKET_TIME: Argument = Argument::string("bt").after("BUCKETTIMESTAMP").optional();
+const EMPTY: Argument = Argument::token("empty", "EMPTY").optional();
 pub(super) const AGGREGATION: Argument = Argument::block(
     "aggregation",
-    &[
-        Argument::string("align").after("ALIGN").optional(),
-        Argument::string("aggregators").after("AGGREGATION"),
-        DURATION,
-        Argument::string("bt").after("BUCKETTIMESTAMP").optional(),
-        Argument::token("empty", "EMPTY").optional(),
-    ],
+    &[ALIGN, AGGREGATORS, DURATION, BUCKET_TIME, EMPTY],
 )
 .optional();
 
 const OF_RANGE: &[Argument] = &[KEY, FROM, TO, LATEST, BY_TIME, BY_VALUE, COUNT, AGGREGATION];
+const OF_JOIN: &[Argument] = &[
+    Argument::integer("numkeys"),
+    KEY.multiple(),
+    FROM,
+    TO,
+    LATEST,
+    BY_TIME,
+    BY_VALUE,
+    COUNT,
+    Argument::block(
+        "aggregation",
+        &[ALIGN, AGGREGATORS.multiple(), DURATION, BUCKET_TIME, EMPTY],
+    )
+    .optional(),
+];
 const OF_INCREMENT: &[Argument] = &[
     KEY,
     VALUE,
@@ -89,6 +102,7 @@ const OF_INCREMENT: &[Argument] = &[
 
 const RULES: &str = "O(R) for R rules";
 const SAMPLES: &str = "O(N) for N samples";
+const JOINED: &str = "O(N + K*R) for N samples, K keys and R rows";
 
 pub(super) const LOAD: &Doc = &Doc::new(
     "ts._load",
@@ -199,6 +213,22 @@ pub(super) const MADD: &Doc = &Doc::new(
 .complexity("O(R) for each sample, with R rules")
 .arguments(&[Argument::block("ktv", &[KEY, TIME, VALUE]).multiple()]);
 
+pub(super) const NRANGE: &Doc = &Doc::new(
+    "ts.nrange",
+    "8.10.0",
+    "Returns a range of several time series, with one row for each time, the oldest first.",
+)
+.complexity(JOINED)
+.arguments(OF_JOIN);
+
+pub(super) const NREVRANGE: &Doc = &Doc::new(
+    "ts.nrevrange",
+    "8.10.0",
+    "Returns a range of several time series, with one row for each time, the newest first.",
+)
+.complexity(JOINED)
+.arguments(OF_JOIN);
+
 pub(super) const RANGE: &Doc = &Doc::new(
     "ts.range",
     "1.0.0",
@@ -206,6 +236,28 @@ pub(super) const RANGE: &Doc = &Doc::new(
 )
 .complexity(SAMPLES)
 .arguments(OF_RANGE);
+
+pub(super) const READ: &Doc = &Doc::new(
+    "ts.read",
+    "8.10.0",
+    "Returns the samples from a time on, and can wait until there are enough of them.",
+)
+.complexity(SAMPLES)
+.tips(&["dont_cache"])
+.arguments(&[
+    KEY,
+    TIME,
+    Argument::block(
+        "block",
+        &[
+            Argument::integer("milliseconds"),
+            Argument::integer("min_count"),
+        ],
+    )
+    .after("BLOCK")
+    .optional(),
+    Argument::integer("max_count").after("MAX_COUNT").optional(),
+]);
 
 pub(super) const REVRANGE: &Doc = &Doc::new(
     "ts.revrange",

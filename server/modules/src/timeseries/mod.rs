@@ -3,7 +3,7 @@
 //! | module | what it holds |
 //! |---|---|
 //! | `store` | the header, the chunks and their compression |
-//! | `write`, `query` | the commands on one series |
+//! | `write`, `query` | the commands that name their series |
 //! | `labels` | the commands that find series by their labels |
 //! | `aggregate` | buckets and aggregators |
 //! | `rule`, `links` | compaction rules, and the series at their other ends |
@@ -25,13 +25,14 @@ use commands::args::QUICK_COUNT;
 use commands::cost::Cost;
 use commands::effects::rules;
 use commands::error::{CommandError, CommandResult};
-use commands::key_specs::{DELETE, INSERT, MODIFY, READ, UPDATE};
+use commands::key_specs::{DELETE, INSERT, KeySpec, MODIFY, READ, UPDATE};
 use commands::spec::{DataCommand, Group};
 use commands::traits::Time;
 use keyspace::dataset::{Txn, View};
 use keyspace::types::Kind;
+use storage::level::REDIS_8_10;
 
-use self::query::info;
+use self::query::{info, join, tail};
 pub(crate) use self::rdb::FORMAT;
 use self::rdb::import;
 use self::store::SeriesMut;
@@ -43,6 +44,11 @@ const SERIES: Group = Group::Paged(KIND);
 const RANGE_COST: Cost = Cost::Decodes {
     fuel: query::range_cost,
     reply_bytes: query::range_memory,
+};
+const COUNTED: &[KeySpec] = &[READ.counted(1)];
+const JOIN_COST: Cost = Cost::Decodes {
+    fuel: join::cost,
+    reply_bytes: join::memory,
 };
 
 pub(crate) static COMMANDS: &[DataCommand] = &[
@@ -117,6 +123,21 @@ pub(crate) static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::REVRANGE, -4, SERIES, &[READ], query::range)
         .follows_links_if(has_latest)
         .cost(RANGE_COST),
+    DataCommand::read(docs::NRANGE, -5, SERIES, COUNTED, join::range)
+        .follows_links_if(has_latest)
+        .cost(JOIN_COST)
+        .since(REDIS_8_10),
+    DataCommand::read(docs::NREVRANGE, -5, SERIES, COUNTED, join::range)
+        .follows_links_if(has_latest)
+        .cost(JOIN_COST)
+        .since(REDIS_8_10),
+    DataCommand::read(docs::READ, -3, SERIES, &[READ], tail::read)
+        .waits_with_cursor(tail::BLOCKING, &tail::CURSOR)
+        .cost(Cost::Decodes {
+            fuel: tail::cost,
+            reply_bytes: tail::memory,
+        })
+        .since(REDIS_8_10),
     DataCommand::read(docs::GET, -2, SERIES, &[READ], query::get)
         .follows_links_if(has_latest)
         .fast(),

@@ -7,7 +7,7 @@
 //! | the node stops | is answered before the connection closes |
 //! | the client hangs up, is killed, or loses its user | is put back |
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::future::poll_fn;
 use std::io;
 use std::net::Shutdown;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::session::{ReplyMode, Session};
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use os::system::{has_hung_up, was_reset};
 use resp::Writer;
 use socket2::SockRef;
@@ -34,6 +34,7 @@ use super::permissions::{revoked, until, until_deliverable};
 use super::pipeline::RequestArgs;
 use super::read_ahead::{CLOSE_AFTER, ClientStream, InputEnd};
 use super::runner::{PipelineRunner, note_sent};
+use crate::region::batch::CommandBatch;
 use crate::region::failure::{self, Failure};
 use crate::services::{Shared, users};
 
@@ -65,12 +66,14 @@ impl<'c> PipelineRunner<'c> {
         if first.command.handler.writes(&first.args) {
             self.has_written.set(true);
         }
+        let final_read = OnceCell::new();
         let answered = {
             let _waits = client.blocked.begin(first.timeout_ms() != Some(0));
             let waits = WaitingConnection {
                 shared,
                 session: self.session,
                 ending: Cell::new(None),
+                final_read: &final_read,
             };
             let outcome = waits.wait_beside(self.stream, &first).await;
             match waits.settle(self.stream, &first, outcome).await {
@@ -83,6 +86,13 @@ impl<'c> PipelineRunner<'c> {
                     return;
                 }
             }
+        };
+        let answered = match (answered, final_read.get()) {
+            (Ok(Err(false)), Some(batch)) if revoked(shared, self.session, &first).is_none() => {
+                let read = shared.regions.run(batch, self.session.reads());
+                Box::pin(read).await.map(Ok)
+            }
+            (answered, _) => answered,
         };
         let mut out = Writer::new(self.out, self.session.protocol);
         let mut times = None;
@@ -133,6 +143,8 @@ struct WaitingConnection<'w> {
     shared: &'w Arc<Shared>,
     session: &'w Session,
     ending: Cell<Option<Ending>>,
+    /// For a read with a [cursor](commands::waiting::ReadCursor): the read that replaces the null reply.
+    final_read: &'w OnceCell<CommandBatch>,
 }
 
 impl WaitingConnection<'_> {
@@ -272,9 +284,14 @@ impl WaitingConnection<'_> {
 
     async fn wait(&self, first: &Passed<'_, '_>) -> BlockingResult {
         let shared = self.shared;
-        let mut ids = Vec::new();
+        let (cursor, mut ids) = (first.command.traits.cursor, Vec::new());
+        let waiting_form;
         let mut args: RequestArgs<'_> = first.args.iter().copied().collect();
-        if !first.command.handler.writes(&args) {
+        if let Some(cursor) = cursor {
+            let position = self.look(&[cursor.position.as_bytes(), args[1]]).await?;
+            waiting_form = (cursor.waiting_form)(&args, &position);
+            args = waiting_form.iter().map(Vec::as_slice).collect();
+        } else if !first.command.handler.writes(&args) {
             // The command waits for entries after the current last one.
             ids = self.last_ids(first, &args).await?;
         }
@@ -301,6 +318,11 @@ impl WaitingConnection<'_> {
             of_last.iter().for_each(|(at, id)| args[*at] = id);
             batch = batch_of(&args);
         }
+        let final_read = cursor.map(|cursor| {
+            let form = (cursor.final_form)(&args);
+            let form = Vec::from_iter(form.iter().map(Vec::as_slice));
+            self.final_read.get_or_init(|| batch_of(&form))
+        });
         let timeout_ms = first.timeout_ms().filter(|ms| *ms > 0);
         let timeout = timeout_ms.map(|ms| Duration::from_millis(ms).mul_f64(TIMEOUT_FRACTION));
         let client = &self.session.client;
@@ -317,8 +339,15 @@ impl WaitingConnection<'_> {
             return Ok(found);
         }
         // The leader's queue has answered. Read again, because this node tracks only the keys that it has read itself.
-        let response = shared.regions.run(&batch, self.session.reads()).await?;
-        Ok(Some(response))
+        let again = final_read.unwrap_or(&batch);
+        Ok(Some(shared.regions.run(again, self.session.reads()).await?))
+    }
+
+    /// The reply to a read that finds out where a wait begins.
+    async fn look(&self, args: &[&[u8]]) -> Result<Bytes, Failure> {
+        let call = Call::find(args).expect("it is a data command");
+        let (regions, batch) = (&self.shared.regions, BatchBuilder::one(call, self.session));
+        Ok(regions.run(&batch, self.session.reads()).await?.replies)
     }
 
     /// The newest ids of the streams that XREAD reads from `$`, with their places among the arguments. Below [`EXACT_STREAMS`] also of
@@ -338,13 +367,8 @@ impl WaitingConnection<'_> {
                 Some(b"+") if is_older => {}
                 _ => continue,
             }
-            let asked: [&[u8]; 3] = [b"XINFO", b"STREAM", args[at]];
-            let Some(call) = Call::find(&asked) else {
-                continue;
-            };
-            let (regions, batch) = (&self.shared.regions, BatchBuilder::one(call, self.session));
-            let info = regions.run(&batch, self.session.reads()).await?;
-            ids.push((id_at, last_id(&info.replies)));
+            let info = self.look(&[b"XINFO", b"STREAM", args[at]]).await?;
+            ids.push((id_at, last_id(&info)));
         }
         Ok(ids)
     }

@@ -177,7 +177,10 @@ impl Broadcast<'_> {
         let merge = move || -> Result<Bytes, BroadcastError> {
             let (_reservation, mut rows, mut reply) = (reservation, Vec::new(), BytesMut::new());
             for (slots, reply) in &found {
-                rows.extend(keys_among(reply, slots));
+                match query.has_keys {
+                    true => rows.extend(keys_among(reply, slots)),
+                    false => rows.extend(replies::of_array(reply)),
+                }
             }
             rows.sort_by_key(|row| key_of(row));
             let out = &mut Writer::new(&mut reply, state_machine::protocol(request.protocol));

@@ -44,16 +44,27 @@ impl Caller {
     /// Refuses a command that [uses an index](Call::uses_index) unless the user may read its keys.
     #[inline(never)]
     pub(crate) fn check_found_keys(&self, view: &View<'_>, call: Call<'_>) -> CommandResult {
-        match (call.command.traits.query, &self.0) {
-            (Some(query), Some((directory, user))) => {
-                let command = directory.command_at(call.args, view.dataset().level());
-                let may_read = |key: &[u8]| {
-                    command.is_some_and(|it| user.allows_found_key(it, call.args, view.db(), key))
-                };
-                (query.check_keys)(view, call.args, &may_read)
-            }
+        match (call.command.traits.query, self.key_test(view, call)) {
+            (Some(query), Some(may_read)) => (query.check_keys)(view, call.args, &may_read),
             _ => self.check_index(view.dataset(), view.db(), call.args),
         }
+    }
+
+    /// Tests whether the user may read a key that a query finds. `None` if the command is no query, or if the user may read all keys.
+    #[inline]
+    pub(crate) fn key_test<'a>(
+        &'a self,
+        view: &View<'_>,
+        call: Call<'a>,
+    ) -> Option<impl Fn(&[u8]) -> bool + use<'a>> {
+        let (directory, user) = call.command.traits.query.and(self.0.as_ref())?;
+        let (command, db) = (
+            directory.command_at(call.args, view.dataset().level()),
+            view.db(),
+        );
+        Some(move |key: &[u8]| {
+            command.is_some_and(|it| user.allows_found_key(it, call.args, db, key))
+        })
     }
 
     /// Refuses a search command unless the user may read all keys of its index.

@@ -29,6 +29,9 @@ use crate::Outcome;
 /// A waiter that only looks has this long to take the element that it was told of. Then the next waiter is told, in case the first has gone.
 const TIME_TO_TAKE_MS: u64 = 50;
 
+/// The reply to the readers of a time series that is deleted while they wait, even if it was created only after they began.
+const EMPTY_ARRAY: &[u8] = b"*0\r\n";
+
 /// Sends the response to a request.
 pub type Responder = Box<dyn FnOnce() + Send>;
 
@@ -99,7 +102,7 @@ struct WaitLine {
     place: KeyFingerprint,
     waiters: usize,
     idle: BTreeSet<QueuePosition>,
-    /// For readers: the key's supply at the last check. They have nothing new to read until it changes.
+    /// For readers: the key's supply at the last check. Unless it is unknown, they have nothing new to read until it changes.
     seen: Option<Supply>,
 }
 
@@ -197,7 +200,7 @@ impl WaitQueue {
         if let Some(origin) = waiter.origin() {
             self.by_origin.insert(origin, turn);
         }
-        self.readers += usize::from(*want == Want::Entries);
+        self.readers += usize::from(want.only_reads());
         self.waiters.insert(turn, waiter);
         self.ask_for_alarms(turn);
         turn
@@ -244,7 +247,7 @@ impl WaitQueue {
         if let Some(origin) = waiter.origin() {
             self.by_origin.remove(&origin);
         }
-        self.readers -= usize::from(id.1 == Want::Entries);
+        self.readers -= usize::from(id.1.only_reads());
         // The receiver may be gone.
         let _ = waiter.sender.send(waited);
     }
@@ -309,7 +312,7 @@ impl WaitQueue {
             return SmallVec::new();
         };
         let is_meant =
-            |(of, want): &&(u32, Want)| *want != Want::Entries && db.is_none_or(|db| db == *of);
+            |(of, want): &&(u32, Want)| !want.only_reads() && db.is_none_or(|db| db == *of);
         let ids = lines.keys().filter(is_meant);
         ids.map(|id| LineName(key.clone(), id.clone())).collect()
     }
@@ -353,15 +356,24 @@ impl WaitQueue {
     ) -> storage::Result<()> {
         let mut readers = Vec::new();
         let lines = self.keys.get_mut(key).into_iter().flatten();
-        for ((db, want), line) in lines.filter(|((_, want), _)| *want == Want::Entries) {
+        for ((db, want), line) in lines.filter(|((_, want), _)| want.only_reads()) {
             let view = dataset.view(DbIndex(*db as u8), now_ms);
             let supply = want.supply(&view, key, line.idle.len())?;
-            if line.seen.replace(supply) != Some(supply) {
-                readers.extend(&line.idle);
+            let before = line.seen.replace(supply);
+            if before != Some(supply) || supply == Supply::Unknown {
+                let is_deleted = before == Some(Supply::Unknown) && before != Some(supply);
+                readers.extend(line.idle.iter().map(|turn| (*turn, is_deleted)));
             }
         }
-        for turn in readers {
-            match condition::read(dataset, now_ms, &self.waiters[&turn].request)? {
+        for (turn, is_deleted) in readers {
+            let request = &self.waiters[&turn].request;
+            let result = match is_deleted {
+                // A key that has moved only looks deleted. Its readers are about to follow it.
+                _ if !dataset.shard().accepts(request) => ReadResult::Nothing,
+                true => ReadResult::Reply(Bytes::from_static(EMPTY_ARRAY)),
+                false => condition::read(dataset, now_ms, request)?,
+            };
+            match result {
                 ReadResult::Nothing => {}
                 ReadResult::OnDisk => _ = self.call(turn, key),
                 ReadResult::Reply(replies) => {
@@ -398,7 +410,7 @@ impl WaitQueue {
                         alarm_ms = Some(at_ms.min(alarm_ms.unwrap_or(at_ms)));
                         0
                     }
-                    Supply::UpTo(_) => 0,
+                    Supply::UpTo(_) | Supply::Unknown => 0,
                 };
                 for turn in idle.iter().take(count).copied().collect::<Vec<_>>() {
                     if self.waiters[&turn].request.only_looks {

@@ -1,4 +1,4 @@
-//! Time series: empty buckets, and late samples.
+//! Time series: empty buckets, late samples, and wide rows.
 
 use super::Step::{Fails, Refused, Works};
 use super::{Case, run};
@@ -27,6 +27,23 @@ pub(super) const CASES: &[Case] = &[
         Refused("TS.MREVRANGE - + AGGREGATION sum 1 EMPTY FILTER a=b GROUPBY a REDUCE sum"),
         Works("<3|TS.CREATE l% LABELS a c long <1000000|x>;>TS.GET t; TS.QUERYINDEX a=c"),
         Refused("TS.MGET SELECTED_LABELS <50|long >FILTER a=c"),
+    ],
+    &[
+        Works("TS.CREATE t; TS.MADD <50000|t % 1.2345678901234567e300 >"),
+        Works("TS.ALTER t LABELS long <1000000|x>"),
+        Works("TS.NRANGE 500 <500|t >- + COUNT 10; TS.READ t - BLOCK 0 50000"),
+        Refused("TS.NRANGE 500 <500|t >- +"),
+        // Each key would keep a decoded chunk.
+        Refused("TS.NREVRANGE 5000 <5000|t >- + COUNT 1"),
+        Refused("TS.NRANGE 500000 <500000|t >0 0"),
+        Works("TS.ADD t 9000000000000000000 1"),
+        Refused("TS.NREVRANGE 2 t t - + AGGREGATION last <15|sum,>sum 1 EMPTY"),
+    ],
+    &[
+        Works("TS.CREATE t; TS.MADD <50000|t % 1.2345678901234567e300 >"),
+        Works("<3|TS.CREATE l% LABELS long %<500000|x>;>CONFIG SET command-max-memory 1mb"),
+        Refused("TS.READ t -; TS.READ t 0 BLOCK 0 1; TS.QUERYLABELS VALUES long"),
+        Works("TS.READ t - MAX_COUNT 1000; TS.QUERYLABELS LABELS"),
     ],
 ];
 

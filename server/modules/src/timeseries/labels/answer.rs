@@ -95,14 +95,21 @@ impl<'a, 'w> Answer<'a, 'w> {
             return self.add_to_group(grouping, key, labels, rows);
         }
         let names = Vec::from_iter(range.aggregators().iter().map(|it| it.name().as_bytes()));
+        let mut row = rows.next_row()?;
+        if row.is_none() && self.query.excludes_empty {
+            return Ok(());
+        }
         self.begin(key, labels, &[("aggregators", &names)])?;
         let (start, mut len) = (self.out.mark(), 0);
-        while len < range.count
-            && let Some((time, values)) = rows.next_row()?
-        {
+        while let Some((time, values)) = row {
             reply::row(time, values, self.out);
             self.check()?;
             len += 1;
+            row = if len < range.count {
+                rows.next_row()?
+            } else {
+                None
+            };
         }
         self.out.array_since(start, len);
         Ok(())

@@ -33,6 +33,7 @@ const OF_RANGE: &[Argument] = &[
     LABELS,
     COUNT,
     AGGREGATION,
+    Argument::token("excludeempty", "EXCLUDEEMPTY").optional(),
     FILTER,
     GROUPBY,
 ];
@@ -71,3 +72,21 @@ pub(super) const QUERYINDEX: &Doc = &Doc::new(
 )
 .complexity(SERIES)
 .arguments(&[CONDITIONS]);
+
+pub(super) const QUERYLABELS: &Doc = &Doc::new(
+    "ts.querylabels",
+    "8.10.0",
+    "Lists the names of labels, or the values of one label.",
+)
+.complexity("O(N) for N series of the narrowest matcher, or all series without a filter")
+.tips(&["dont_cache"])
+.arguments(&[
+    Argument::oneof(
+        "subtype",
+        &[
+            Argument::token("labels", "LABELS"),
+            Argument::string("label").after("VALUES"),
+        ],
+    ),
+    FILTER.optional(),
+]);

@@ -7,7 +7,7 @@ use keyspace::dataset::View;
 use crate::timeseries::store::Labels;
 use crate::timeseries::words::{check, need};
 
-/// A series must meet all conditions. At least one is a *matcher*, which names values that a label must have.
+/// A series must meet all conditions. If there are any, at least one is a *matcher*, which names values that a label must have.
 pub(super) struct Filter<'a>(Vec<Condition<'a>>);
 
 struct Condition<'a> {
@@ -65,6 +65,9 @@ fn distinct(mut words: Vec<&[u8]>) -> Vec<&[u8]> {
 }
 
 impl<'a> Filter<'a> {
+    /// Matches all series that have labels.
+    pub(super) const ALL: Self = Self(Vec::new());
+
     pub(super) fn parse(words: &[&'a [u8]]) -> CommandResult<Self> {
         /// A parsed list takes up to eight times its text.
         const MAX_BYTES: usize = 1 << 20;
@@ -94,12 +97,14 @@ impl<'a> Filter<'a> {
                 .map(|value| dataset.count_labelled(db, it.name, value))
                 .sum()
         };
-        if let Some(matcher) = self.0.iter().filter(|it| it.is_matcher()).min_by_key(count) {
-            for value in matcher.values.iter().flatten() {
-                dataset
-                    .labelled(db, matcher.name, value)
-                    .for_each(|(key, labels)| visit(key, labels));
-            }
+        let Some(matcher) = self.0.iter().filter(|it| it.is_matcher()).min_by_key(count) else {
+            let all = dataset.all_labelled(db);
+            return all.for_each(|(key, labels)| visit(key, labels));
+        };
+        for value in matcher.values.iter().flatten() {
+            dataset
+                .labelled(db, matcher.name, value)
+                .for_each(|(key, labels)| visit(key, labels));
         }
     }
 
@@ -116,21 +121,35 @@ impl<'a> Filter<'a> {
         let mut fuel = self.lookups();
         if Budget::of(view).check_work(fuel, 1).is_ok() {
             self.each_candidate(view, &mut |_, labels| {
-                fuel = fuel.saturating_add(self.0.len() * (4 + labels.len() / 4));
+                fuel = fuel.saturating_add(self.0.len().max(1) * (4 + labels.len() / 4));
             });
         }
         fuel
     }
 
-    /// The keys that match according to the index, in order. Reads no key, so some may have expired.
-    pub(super) fn matches<'v>(&self, view: &View<'v>) -> CommandResult<Vec<&'v [u8]>> {
+    /// Visits the series that match according to the index, in any order and perhaps repeatedly, until `visit` fails.
+    pub(super) fn each_match<'v>(
+        &self,
+        view: &View<'v>,
+        visit: &mut dyn FnMut(&'v [u8], Labels<'v>) -> CommandResult,
+    ) -> CommandResult {
         Budget::of(view).check_work(self.work(view), 1)?;
-        let mut keys = Vec::new();
+        let mut result = Ok(());
         self.each_candidate(view, &mut |key, labels| {
-            if self.0.iter().all(|it| it.holds(Labels(labels))) {
-                keys.push(key);
+            if result.is_ok() && self.0.iter().all(|it| it.holds(Labels(labels))) {
+                result = visit(key, Labels(labels));
             }
         });
+        result
+    }
+
+    /// The keys that match according to the index, in order. Reads no key, so some may have expired.
+    pub(super) fn matches<'v>(&self, view: &View<'v>) -> CommandResult<Vec<&'v [u8]>> {
+        let mut keys = Vec::new();
+        self.each_match(view, &mut |key, _| {
+            keys.push(key);
+            Ok(())
+        })?;
         Ok(distinct(keys))
     }
 

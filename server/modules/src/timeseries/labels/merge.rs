@@ -1,6 +1,8 @@
 //! A query in a sharded cluster: what each Region is asked, and how the replies become one.
 //!
 //! The Regions get ordinary commands, without GROUPBY. Their replies lose nothing, because the text of a value has all its digits.
+//!
+//! The options are parsed at the newest level: a Region answers a [newer form](super::options::NEWER_FORM) only at that form's level.
 
 use std::str::FromStr;
 
@@ -8,6 +10,7 @@ use commands::args::is_one_of;
 use commands::budget::Budget;
 use commands::error::{CommandError, CommandResult};
 use resp::Writer;
+use storage::level::NEWEST;
 
 use super::answer::{Answer, RowSource};
 use super::options::{Query, Wanted};
@@ -20,7 +23,7 @@ const DAMAGED: CommandError =
 pub(super) fn part<'a>(args: &'a [&'a [u8]]) -> CommandResult<Vec<&'a [u8]>> {
     /// After the name and the two times.
     const OPTIONS_AT: usize = 3;
-    let (query, mut part) = (Query::parse(args)?, args.to_vec());
+    let (query, mut part) = (Query::parse(args, NEWEST)?, args.to_vec());
     // The names after it become unknown words, which are skipped.
     for word in part
         .iter_mut()
@@ -47,7 +50,7 @@ pub(super) fn merge(
     budget: Budget,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let query = Query::parse(args)?;
+    let query = Query::parse(args, NEWEST)?;
     let mut answer = Answer::new(&query, budget, out);
     for rest in all {
         let mut series = EncodedSeries {

@@ -1,4 +1,4 @@
-//! The commands that find series by their labels: TS.QUERYINDEX TS.MGET TS.MRANGE TS.MREVRANGE.
+//! The commands that find series by their labels: TS.QUERYINDEX TS.MGET TS.MRANGE TS.MREVRANGE TS.QUERYLABELS.
 //!
 //! The data set keeps the index. In a sharded cluster each Region answers for its series, and the client's node forms the groups.
 //!
@@ -8,12 +8,14 @@
 //! |---|---|
 //! | `filter`, `options` | which series a command asks for, and what of them |
 //! | `answer` | the reply, and the groups of GROUPBY |
+//! | `listing` | TS.QUERYLABELS |
 //! | `merge` | the parts of the Regions |
 //! | `relations` | labels and rules, as the data set, RENAME and COPY see them |
 
 mod answer;
 mod docs;
 mod filter;
+mod listing;
 mod merge;
 mod options;
 pub(super) mod relations;
@@ -28,10 +30,11 @@ use commands::spec::DataCommand;
 use commands::spread::KeyQuery;
 use keyspace::dataset::View;
 use resp::Writer;
+use storage::level::REDIS_8_10;
 use storage::shard::slot_of;
 
 use self::answer::{Answer, TIME_BYTES};
-use self::options::{Query, Wanted};
+use self::options::{NEWER_FORM, Query, Wanted};
 use super::query::elements;
 use super::query::rows::Rows;
 use super::store::Series;
@@ -41,8 +44,12 @@ use crate::value;
 pub(crate) static COMMANDS: &[DataCommand] = &[
     row(docs::QUERYINDEX, -2),
     row(docs::MGET, -3),
-    row(docs::MRANGE, -4),
-    row(docs::MREVRANGE, -4),
+    row(docs::MRANGE, -4).newer_form(&NEWER_FORM),
+    row(docs::MREVRANGE, -4).newer_form(&NEWER_FORM),
+    DataCommand::read(docs::QUERYLABELS, -2, SERIES, &[], listing::run)
+        .cost(Cost::Of(listing::cost))
+        .query(&listing::QUERY)
+        .since(REDIS_8_10),
 ];
 
 const fn row(doc: &'static Doc, arity: i32) -> DataCommand {
@@ -55,6 +62,7 @@ const fn row(doc: &'static Doc, arity: i32) -> DataCommand {
             check_keys,
             keys: snapshot_keys,
             part: merge::part,
+            has_keys: true,
             merge: merge::merge,
         })
 }
@@ -69,8 +77,16 @@ const ELEMENTS_OF_COLD_SERIES: u64 = 100;
 /// No query of series with fewer samples in all exceeds the limit on work.
 const MANY_SAMPLES: u64 = 20_000_000;
 
+fn parse<'a>(view: &View<'_>, args: &'a [&'a [u8]]) -> CommandResult<Query<'a>> {
+    Query::parse(args, view.dataset().level())
+}
+
 fn run(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    let (view, query, budget) = (&ctx.view, Query::parse(args.all())?, Budget::of(&ctx.view));
+    let (view, query, budget) = (
+        &ctx.view,
+        parse(&ctx.view, args.all())?,
+        Budget::of(&ctx.view),
+    );
     let matches = query.filter.matches(view)?;
     let mut visited = lookup_work(ctx, &query, &matches);
     if ctx.defers(visited) {
@@ -126,7 +142,7 @@ fn lookup_work(ctx: &ReadContext<'_>, query: &Query<'_>, keys: &[&[u8]]) -> u64 
 
 /// The series that match, and for LATEST their sources.
 fn snapshot_keys(view: &View<'_>, args: &[&[u8]]) -> CommandResult<Vec<Vec<u8>>> {
-    let (Ok(query), mut keys) = (Query::parse(args), Vec::new()) else {
+    let (Ok(query), mut keys) = (parse(view, args), Vec::new()) else {
         return Ok(Vec::new());
     };
     for key in query.filter.matches(view)? {
@@ -141,7 +157,7 @@ fn snapshot_keys(view: &View<'_>, args: &[&[u8]]) -> CommandResult<Vec<Vec<u8>>>
 
 /// About the most memory of the rows of a reply, and of its groups. Keys and labels are no larger than they are in the index.
 fn memory(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    let query = Query::parse(args)?;
+    let query = parse(view, args)?;
     if query.wanted != Wanted::Range {
         return Ok(0);
     }
@@ -176,7 +192,7 @@ fn latest(view: &View<'_>, key: &[u8], series: &Series<'_>) -> CommandResult<Opt
 
 /// As in Redis, all users may see the names of keys.
 fn check_keys(view: &View<'_>, args: &[&[u8]], may_read: &dyn Fn(&[u8]) -> bool) -> CommandResult {
-    let query = Query::parse(args)?;
+    let query = parse(view, args)?;
     match query.wanted == Wanted::Keys || query.filter.keys(view)?.into_iter().all(may_read) {
         true => Ok(()),
         false => Err(CommandError::reply(
@@ -186,7 +202,7 @@ fn check_keys(view: &View<'_>, args: &[&[u8]], may_read: &dyn Fn(&[u8]) -> bool)
 }
 
 fn cost(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    let query = Query::parse(args)?;
+    let query = parse(view, args)?;
     let mut fuel = query.filter.work(view) as u64;
     for key in query.filter.keys(view)? {
         fuel = fuel.saturating_add(FUEL_OF_SERIES);

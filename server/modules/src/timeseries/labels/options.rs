@@ -2,6 +2,8 @@
 
 use commands::args::is_one_of;
 use commands::error::CommandResult;
+use commands::traits::NewerForm;
+use storage::level::{Level, REDIS_8_10};
 
 use super::filter::Filter;
 use crate::timeseries::aggregate::Aggregator;
@@ -20,6 +22,15 @@ const AFTER_SELECTED: &[&str] = &[
     "LIMIT",
     "REDUCE",
 ];
+
+/// Below its level, this is an unknown word, or the name of a label.
+const EXCLUDE_EMPTY: &str = "EXCLUDEEMPTY";
+
+pub(super) const NEWER_FORM: NewerForm = NewerForm {
+    level: REDIS_8_10,
+    least_args: 6,
+    is_used: |args| Words(args).has(EXCLUDE_EMPTY),
+};
 
 /// What a command returns of each series.
 #[derive(Clone, Copy, PartialEq)]
@@ -51,20 +62,22 @@ pub(super) struct Query<'a> {
     /// What is read of each series. TS.MGET uses only `latest`.
     pub(super) range: Range,
     pub(super) grouping: Option<Grouping<'a>>,
+    /// Series without rows are left out.
+    pub(super) excludes_empty: bool,
 }
 
 impl<'a> Query<'a> {
     /// Parses a command, the name first.
-    pub(super) fn parse(args: &'a [&'a [u8]]) -> CommandResult<Self> {
+    pub(super) fn parse(args: &'a [&'a [u8]], level: Level) -> CommandResult<Self> {
         let (words, mut range) = (Words(args), Range::default());
         let (wanted, shown, conditions) = if words.is(0, "TS.QUERYINDEX") {
             (Wanted::Keys, Shown::Only(&[]), &args[1..])
         } else if words.is(0, "TS.MGET") {
             let conditions = words.after("FILTER").ok_or_else(|| arity(args))?;
             range.latest = words.has("LATEST");
-            (Wanted::Last, Shown::parse(words)?, conditions.0)
+            (Wanted::Last, Shown::parse(words, level)?, conditions.0)
         } else {
-            return Self::of_range(args);
+            return Self::of_range(args, level);
         };
         Ok(Self {
             wanted,
@@ -72,26 +85,35 @@ impl<'a> Query<'a> {
             filter: Filter::parse(conditions)?,
             range,
             grouping: None,
+            excludes_empty: false,
         })
     }
 
-    fn of_range(args: &'a [&'a [u8]]) -> CommandResult<Self> {
+    fn of_range(args: &'a [&'a [u8]], level: Level) -> CommandResult<Self> {
         let after_groupby = Words(args).after("GROUPBY");
         let words = Words(&args[..args.len() - after_groupby.map_or(0, |it| 1 + it.0.len())]);
-        let mut range = Range::parse(words.0, 1, words.is(0, "TS.MREVRANGE"))?;
+        let mut range = Range::parse(words.0, 1, words.is(0, "TS.MREVRANGE"), level)?;
         check(Words(args).has("FILTER"), "missing FILTER argument")?;
-        let shown = Shown::parse(words)?;
+        let shown = Shown::parse(words, level)?;
         let conditions = need(
             words.after("FILTER"),
             "GROUPBY should always come after filter",
         )?;
         need(conditions.get(0), "missing labels for filter argument")?;
         let filter = Filter::parse(conditions.0)?;
+        // The word right after GROUPBY is a label, whatever its name.
+        let after_label = after_groupby.and_then(|rest| rest.0.get(1..));
+        let excludes_empty = level >= REDIS_8_10
+            && (words.has(EXCLUDE_EMPTY) || Words(after_label.unwrap_or(&[])).has(EXCLUDE_EMPTY));
+        check(
+            !excludes_empty || after_groupby.is_none(),
+            "EXCLUDEEMPTY is not allowed with GROUPBY",
+        )?;
         let grouping = after_groupby
             .map(|rest| Grouping::parse(args, rest, &range))
             .transpose()?;
         if grouping.is_some() && range.backwards && range.aggregation.is_some() {
-            // Redis aggregates forwards here, and the direction decides FIRST and LAST.
+            // Redis aggregates forwards here, and the direction can change the values.
             (range.backwards, range.count) = (false, usize::MAX);
         }
         Ok(Self {
@@ -100,12 +122,13 @@ impl<'a> Query<'a> {
             filter,
             range,
             grouping,
+            excludes_empty,
         })
     }
 }
 
 impl<'a> Shown<'a> {
-    fn parse(words: Words<'a>) -> CommandResult<Self> {
+    fn parse(words: Words<'a>, level: Level) -> CommandResult<Self> {
         let shows_all = words.has("WITHLABELS");
         let Some(Words(rest)) = words.after("SELECTED_LABELS") else {
             return Ok(if shows_all {
@@ -121,6 +144,7 @@ impl<'a> Shown<'a> {
         let len = rest
             .iter()
             .take_while(|it| !is_one_of(it, AFTER_SELECTED))
+            .take_while(|it| level < REDIS_8_10 || !is_one_of(it, &[EXCLUDE_EMPTY]))
             .count();
         check(len <= MAX_SELECTED, "reached max size for SELECT_LABELS")?;
         check(len > 0, "SELECT_LABELS should have at least 1 parameter")?;

@@ -1,10 +1,12 @@
-//! Reads of one series: TS.RANGE TS.REVRANGE TS.GET, and TS.INFO in `info`.
+//! Reads of named series: TS.RANGE TS.REVRANGE TS.GET, TS.NRANGE and TS.NREVRANGE in `join`, TS.READ in `tail`, and TS.INFO in `info`.
 
 mod gaps;
 pub(super) mod info;
+pub(super) mod join;
 pub(crate) mod options;
 pub(crate) mod reply;
 pub(crate) mod rows;
+pub(super) mod tail;
 
 use commands::args::Args;
 use commands::budget::Budget;
@@ -37,12 +39,8 @@ pub(super) fn range(
     let (key, args) = (args.bytes()?, args.all());
     let value = lookup(&ctx.view, key)?;
     let (series, budget) = (Series::new(value.pages()), Budget::of(&ctx.view));
-    let range = Range::parse(args, 2, Words(args).is(0, "TS.REVRANGE"))?;
-    let work = match ctx.is_too_long(series.header.count) {
-        true => elements(&range, &series)?,
-        false => range.filled_rows(&series)?,
-    };
-    if ctx.defers(work) {
+    let range = parse(&ctx.view, args)?;
+    if is_deferred(ctx, &range, &series)? {
         return Ok(());
     }
     if series.header.count > MANY_SAMPLES {
@@ -55,6 +53,19 @@ pub(super) fn range(
     reply::rows(Rows::new(series, &range, latest)?, range.count, budget, out)
 }
 
+fn parse(view: &View<'_>, args: &[&[u8]]) -> CommandResult<Range> {
+    let backwards = Words(args).is(0, "TS.REVRANGE");
+    Range::parse(args, 2, backwards, view.dataset().level())
+}
+
+/// [`ReadContext::defers`] for the range of one series.
+fn is_deferred(ctx: &ReadContext<'_>, range: &Range, series: &Series<'_>) -> storage::Result<bool> {
+    Ok(ctx.defers(match ctx.is_too_long(series.header.count) {
+        true => elements(range, series)?,
+        false => range.filled_rows(series)?,
+    }))
+}
+
 /// The work of a range, in small elements of a reply. Counting stops once the read is long.
 pub(super) fn elements(range: &Range, series: &Series<'_>) -> storage::Result<u64> {
     let each = range.aggregation.as_ref().map_or(1, |_| FUEL_OF_ELEMENT);
@@ -63,14 +74,18 @@ pub(super) fn elements(range: &Range, series: &Series<'_>) -> storage::Result<u6
 
 /// About the most memory of the reply to TS.RANGE or TS.REVRANGE.
 pub(super) fn range_memory(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    let (value, range) = (peek(view, args[1])?, Range::parse(args, 2, false)?);
+    let (value, range) = (peek(view, args[1])?, parse(view, args)?);
+    Ok(reply_bytes(view, &range, &Series::new(value.pages()))?)
+}
+
+fn reply_bytes(view: &View<'_>, range: &Range, series: &Series<'_>) -> storage::Result<u64> {
     let enough = Budget::of(view).bytes() as u64 / range.row_bytes();
-    let rows = range.most_rows(&Series::new(value.pages()), enough)?;
+    let rows = range.most_rows(series, enough)?;
     Ok(rows.saturating_mul(range.row_bytes()))
 }
 
 pub(super) fn range_cost(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    let (value, range) = (peek(view, args[1])?, Range::parse(args, 2, false)?);
+    let (value, range) = (peek(view, args[1])?, parse(view, args)?);
     Ok(range.work(&Series::new(value.pages()), u32::MAX.into())?)
 }
 

@@ -2,17 +2,20 @@
 
 use commands::error::CommandResult;
 use storage::Result;
+use storage::level::{Level, REDIS_8_10};
 
 use crate::timeseries::aggregate::{Aggregator, Bucket};
 use crate::timeseries::store::Series;
 use crate::timeseries::words::{Words, arity, check, error, need};
 use crate::timeseries::{MAX_TIME, Sample};
 
-/// Redis's limits.
-const MAX_AGGREGATORS: usize = 16;
+/// Redis's limit.
 const MAX_TIMES: usize = 128;
 
-/// What TS.RANGE, TS.MRANGE and their reverse forms ask of each series.
+/// The most bytes of a time or a value in a reply, with its framing.
+pub(super) const NUMBER_BYTES: u64 = 28;
+
+/// What TS.RANGE, TS.MRANGE, TS.NRANGE and their reverse forms ask of each series.
 #[derive(Clone, Default)]
 pub(crate) struct Range {
     pub(crate) from: u64,
@@ -22,6 +25,8 @@ pub(crate) struct Range {
     /// The most rows.
     pub(crate) count: usize,
     pub(crate) aggregation: Option<Aggregation>,
+    /// Buckets follow the rules of Redis 8.10, not those of 8.8: see [`super::rows`].
+    pub(super) is_corrected: bool,
     /// FILTER_BY_VALUE.
     values: Option<(f64, f64)>,
     /// FILTER_BY_TS, in order. Empty without it.
@@ -50,8 +55,23 @@ pub(crate) fn bounds(words: Words<'_>) -> CommandResult<(u64, u64)> {
 }
 
 impl Range {
+    /// The first `count` samples from a time on.
+    pub(super) fn onwards(from: u64, count: usize) -> Self {
+        Self {
+            from,
+            to: MAX_TIME,
+            count,
+            ..Self::default()
+        }
+    }
+
     /// Parses a whole command, whose range begins at position `at`.
-    pub(crate) fn parse(args: &[&[u8]], at: usize, backwards: bool) -> CommandResult<Self> {
+    pub(crate) fn parse(
+        args: &[&[u8]],
+        at: usize,
+        backwards: bool,
+        level: Level,
+    ) -> CommandResult<Self> {
         let words = Words(&args[at..]);
         let (from, to) = bounds(words)?;
         let (latest, count) = (words.has("LATEST"), count(words)?);
@@ -61,6 +81,7 @@ impl Range {
             backwards,
             latest,
             count,
+            is_corrected: level >= REDIS_8_10,
             ..Self::default()
         };
         if let Some(rest) = words.after("AGGREGATION") {
@@ -117,14 +138,29 @@ impl Range {
 
     /// The first and the last time that can pass the filters.
     pub(super) fn span(&self) -> (u64, u64) {
-        let from = self
-            .times
-            .first()
-            .map_or(self.from, |it| self.from.max(*it));
+        self.narrow(self.from, self.to)
+    }
+
+    /// The first and the last of these times that can pass FILTER_BY_TS.
+    pub(super) fn narrow(&self, from: u64, to: u64) -> (u64, u64) {
         (
-            from,
-            self.times.last().map_or(self.to, |it| self.to.min(*it)),
+            self.times.first().map_or(from, |it| from.max(*it)),
+            self.times.last().map_or(to, |it| to.min(*it)),
         )
+    }
+
+    pub(super) fn has_empty(&self) -> bool {
+        self.aggregation.as_ref().is_some_and(|it| it.with_empty)
+    }
+
+    /// Whether the rows depend on samples outside their buckets.
+    fn has_neighbours(&self) -> bool {
+        self.aggregators().contains(&Aggregator::Twa) || (self.is_corrected && self.has_empty())
+    }
+
+    /// The most decoded chunks that the rows keep between two of them.
+    pub(super) fn open_chunks(&self) -> usize {
+        1 + usize::from(self.has_neighbours())
     }
 
     pub(super) fn passes(&self, sample: Sample) -> bool {
@@ -136,7 +172,8 @@ impl Range {
     /// The fuel for reading this range of a series, without the reply. Counting stops at about `enough`.
     pub(crate) fn work(&self, series: &Series<'_>, mut enough: u64) -> Result<u64> {
         let ((from, to), header) = (self.span(), &series.header);
-        if self.values.is_none() && self.times.is_empty() {
+        let is_filtered = self.values.is_some() || !self.times.is_empty();
+        if !is_filtered {
             // A bucket has at most one sample for each millisecond. Buckets with only NaNs are skipped.
             enough = enough.min(match &self.aggregation {
                 None => self.count as u64,
@@ -151,6 +188,14 @@ impl Range {
         if self.aggregators().contains(&Aggregator::Twa) {
             samples =
                 3 * (series.work(self.from, self.to, enough)? + header.nans.min(header.count));
+        }
+        if self.is_corrected && self.has_neighbours() {
+            // The nearest number that passes the filters may be anywhere.
+            let (first, last) = self.narrow(header.oldest_ms(), MAX_TIME);
+            samples += match is_filtered {
+                true => 2 * series.work(first, last, enough)?,
+                false => header.nans.min(header.count),
+            };
         }
         Ok(samples * (1 + self.aggregators().len() as u64))
     }
@@ -177,8 +222,6 @@ impl Range {
 
     /// The most bytes of one row of the reply.
     pub(crate) fn row_bytes(&self) -> u64 {
-        /// A time or a value, with its framing.
-        const NUMBER_BYTES: u64 = 28;
         NUMBER_BYTES * (1 + self.aggregators().len().max(1) as u64)
     }
 
@@ -212,18 +255,8 @@ fn count(words: Words<'_>) -> CommandResult<usize> {
 impl Aggregation {
     /// Parses the two words after AGGREGATION.
     pub(crate) fn parse(rest: Words<'_>) -> CommandResult<Self> {
-        const UNKNOWN: &str = "Unknown aggregation type";
         let duration_ms = need(rest.int(1), "Couldn't parse AGGREGATION")?;
-        check(!rest.0[0].is_empty(), UNKNOWN)?;
-        let mut aggregators = Vec::new();
-        for name in rest.0[0].split(|byte| *byte == b',') {
-            check(!name.is_empty(), "Empty aggregation type in list")?;
-            check(
-                aggregators.len() < MAX_AGGREGATORS,
-                "Too many aggregation types",
-            )?;
-            aggregators.push(need(Aggregator::parse(name), UNKNOWN)?);
-        }
+        let aggregators = Aggregator::parse_list(rest.0[0])?;
         check(duration_ms > 0, "bucketDuration must be greater than zero")?;
         Ok(Self {
             aggregators,

@@ -9,7 +9,7 @@ use crate::timeseries::Sample;
 use crate::timeseries::store::Labels;
 
 /// A value. In RESP2 the module sends a status, with an exponent below 1: `5E-1`.
-fn value(value: f64, out: &mut Writer<'_>) {
+pub(super) fn value(value: f64, out: &mut Writer<'_>) {
     match value.abs() {
         _ if out.protocol() == Protocol::Resp3 => out.double(value),
         0.0 => out.simple(DoubleBuffer::new().format(value)),

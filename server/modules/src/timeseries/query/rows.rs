@@ -1,10 +1,17 @@
 //! The rows of a range: samples, or buckets with a value for each aggregator. Their memory does not depend on the range.
 //!
-//! As in Redis, a reverse range feeds the aggregators backwards. So its FIRST is the newest sample of a bucket.
+//! A reverse range feeds the aggregators backwards, as in Redis. The rules for buckets depend on the feature level:
+//!
+//! | | Redis 8.8 | Redis 8.10 ([`Range::is_corrected`]) |
+//! |---|---|---|
+//! | FIRST of a reverse range | the newest sample of a bucket | the oldest |
+//! | EMPTY, before the first and after the last sample of the range | only with TWA | if the series has numbers on both sides |
+//! | LAST of an empty bucket | that of the previous row | the nearest older number |
+//! | numbers outside a bucket | any | those that pass the filters |
 
 use storage::Result;
 
-use super::gaps::Neighbours;
+use super::gaps::{Neighbours, Numbers};
 use super::options::{Aggregation, Range};
 use crate::timeseries::aggregate::{Accumulator, Aggregator, Bucket};
 use crate::timeseries::store::{Samples, Series};
@@ -22,7 +29,13 @@ pub(crate) struct Rows<'a> {
     next_ms: Option<u64>,
     /// For TWA: the sample from which the line enters the next bucket.
     behind: Option<Sample>,
-    /// For TWA in buckets without numbers.
+    /// Whether a bucket with samples has been read.
+    has_begun: bool,
+    /// With EMPTY, at an end of the range: whether its empty buckets are reported.
+    fills_end: Option<bool>,
+    /// For LAST: the number before the empty buckets at the older end of the range, once it is known.
+    carried: Option<f64>,
+    /// For buckets without numbers.
     neighbours: Option<Box<Neighbours<'a>>>,
     states: Vec<Accumulator>,
     values: Vec<f64>,
@@ -45,22 +58,27 @@ impl<'a> Rows<'a> {
             ahead: None,
             next_ms: None,
             behind: None,
+            has_begun: false,
+            fills_end: None,
+            carried: None,
             neighbours: None,
             states: vec![Accumulator::default(); range.aggregators().len()],
             values: vec![f64::NAN; range.aggregators().len().max(1)],
         };
         rows.advance()?;
-        if range.aggregators().contains(&Aggregator::Twa) {
-            if let Some(first) = rows.ahead {
-                rows.behind = number_beyond(&series, first, !backwards)?;
-            }
-            if range.aggregation.as_ref().is_some_and(|it| it.with_empty) {
-                // Only TWA has values before the first sample of the range, and after its last.
-                rows.next_ms = Some(if backwards { range.to } else { range.from });
-                rows.neighbours = Some(Box::new(Neighbours::new(&series, range)?));
-            }
+        let has_twa = range.aggregators().contains(&Aggregator::Twa);
+        if let Some(first) = rows.ahead.filter(|_| has_twa) {
+            rows.behind = number_beyond(&series, range, first, !backwards)?;
+        }
+        if range.has_empty() && (has_twa || range.is_corrected) {
+            rows.next_ms = Some(if backwards { range.to } else { range.from });
         }
         Ok(rows)
+    }
+
+    /// The values of the last row that [`Self::next`] has returned.
+    pub(super) fn values(&self) -> &[f64] {
+        &self.values
     }
 
     /// The time and the values of the next row.
@@ -74,6 +92,12 @@ impl<'a> Rows<'a> {
             return Ok(Some((sample.time, &self.values)));
         };
         while let Some(bucket) = self.next_bucket(aggregation)? {
+            let is_gap = self.ahead.is_none_or(|it| !bucket.contains(it.time));
+            if !is_gap {
+                (self.has_begun, self.fills_end) = (true, None);
+            } else if self.range.is_corrected {
+                self.carry_last(aggregation, bucket)?;
+            }
             self.accumulate(bucket)?;
             if aggregation.with_empty {
                 self.next_ms = match self.range.backwards {
@@ -107,15 +131,70 @@ impl<'a> Rows<'a> {
         let Range { from, to, .. } = *self.range;
         if let Some(time) = self.next_ms.take().filter(|it| (from..=to).contains(it)) {
             let bucket = aggregation.bucket(time);
-            let is_reported = match &mut self.neighbours {
-                Some(neighbours) => neighbours.surround(bucket.start.max(from))?,
-                None => self.ahead.is_some(),
-            };
-            if is_reported {
+            let has_sample = self.ahead.is_some_and(|it| bucket.contains(it.time));
+            if has_sample || self.fills_gap(bucket.start.max(from))? {
                 return Ok(Some(bucket));
             }
         }
         Ok(self.ahead.map(|sample| aggregation.bucket(sample.time)))
+    }
+
+    /// Whether EMPTY reports the bucket without samples that begins at `time`.
+    fn fills_gap(&mut self, time: u64) -> Result<bool> {
+        if !self.range.is_corrected {
+            return match self.range.aggregators().contains(&Aggregator::Twa) {
+                true => self.neighbours()?.surround(time),
+                false => Ok(self.ahead.is_some()),
+            };
+        }
+        if self.has_begun && self.ahead.is_some() {
+            return Ok(true);
+        }
+        let has_number = |backwards| -> Result<bool> {
+            let mut numbers = Numbers::beside(&self.series, self.range, time, backwards)?;
+            Ok(numbers.next()?.is_some())
+        };
+        // The side beyond this end of the range comes first, because it is usually empty.
+        let fills = match self.fills_end {
+            Some(fills) => fills,
+            None => {
+                let outwards = self.range.backwards == self.has_begun;
+                has_number(outwards)? && has_number(!outwards)?
+            }
+        };
+        Ok(*self.fills_end.insert(fills))
+    }
+
+    /// Gives LAST the value for a bucket without samples.
+    fn carry_last(&mut self, aggregation: &Aggregation, bucket: Bucket) -> Result<()> {
+        let (range, number) = (self.range, |it: Option<Sample>| {
+            it.map_or(f64::NAN, |it| it.value)
+        });
+        for (nth, aggregator) in aggregation.aggregators.iter().enumerate() {
+            if *aggregator != Aggregator::Last || !(range.backwards || self.values[nth].is_nan()) {
+                continue;
+            }
+            self.values[nth] = match self.carried {
+                _ if range.backwards && self.ahead.is_some() => {
+                    number(self.neighbours()?.before(bucket.start)?)
+                }
+                Some(value) => value,
+                None => {
+                    let time = aggregation.bucket(range.from).start;
+                    let time = if range.backwards { time } else { bucket.start };
+                    let older = Numbers::beside(&self.series, range, time, true)?.next()?;
+                    *self.carried.insert(number(older))
+                }
+            };
+        }
+        Ok(())
+    }
+
+    fn neighbours(&mut self) -> Result<&mut Neighbours<'a>> {
+        Ok(match &mut self.neighbours {
+            Some(neighbours) => neighbours,
+            none => none.insert(Box::new(Neighbours::new(&self.series, self.range)?)),
+        })
     }
 
     /// The ends of a bucket within the range.
@@ -135,9 +214,13 @@ impl<'a> Rows<'a> {
             (start, end)
         };
         self.states.fill(Accumulator::after(self.behind, entry_ms));
+        let is_mirrored = backwards && self.range.is_corrected;
         while let Some(sample) = self.ahead.filter(|it| bucket.contains(it.time)) {
             for (state, aggregator) in self.states.iter_mut().zip(aggregators) {
-                state.add(*aggregator, sample);
+                match is_mirrored {
+                    true => state.add(aggregator.mirrored(), sample),
+                    false => state.add(*aggregator, sample),
+                }
             }
             // A bucket with only NaNs breaks the line.
             self.behind = None;
@@ -147,7 +230,7 @@ impl<'a> Rows<'a> {
             if let (Aggregator::Twa, Some(last)) = (aggregator, state.last()) {
                 self.behind = Some(last);
                 let next = match self.ahead {
-                    None => number_beyond(&self.series, last, backwards)?,
+                    None => number_beyond(&self.series, self.range, last, backwards)?,
                     next => next,
                 };
                 state.close(next, exit_ms);
@@ -162,13 +245,7 @@ impl<'a> Rows<'a> {
             self.values[nth] = match (self.states[nth].value(*aggregator), aggregator) {
                 (Some(value), _) => value,
                 (None, Aggregator::Last) => self.values[nth],
-                (None, Aggregator::Twa) => {
-                    let neighbours = match &mut self.neighbours {
-                        Some(neighbours) => neighbours,
-                        none => none.insert(Box::new(Neighbours::new(&self.series, self.range)?)),
-                    };
-                    neighbours.average(start, end)?
-                }
+                (None, Aggregator::Twa) => self.neighbours()?.average(start, end)?,
                 (None, _) => aggregator.of_nothing(),
             };
         }
@@ -177,8 +254,17 @@ impl<'a> Rows<'a> {
 }
 
 /// The nearest sample after or before this one that is not NaN.
-fn number_beyond(series: &Series<'_>, sample: Sample, backwards: bool) -> Result<Option<Sample>> {
-    series
-        .beside(sample.time + u64::from(!backwards), backwards)?
-        .next_number()
+fn number_beyond(
+    series: &Series<'_>,
+    range: &Range,
+    sample: Sample,
+    backwards: bool,
+) -> Result<Option<Sample>> {
+    Numbers::beside(
+        series,
+        range,
+        sample.time + u64::from(!backwards),
+        backwards,
+    )?
+    .next()
 }

@@ -140,6 +140,26 @@ impl<'a> Series<'a> {
         Ok(work)
     }
 
+    /// Whether at least `count` samples from `from` on have not expired. Decodes at most one chunk.
+    pub(crate) fn has_at_least(&self, from: u64, count: u64) -> Result<bool> {
+        let from = from.max(self.header.oldest_ms());
+        let span_ms = (self.header.last()).map_or(0, |last| (last.time + 1).saturating_sub(from));
+        if count <= 1 || count > span_ms.min(self.header.count) {
+            return Ok(count <= span_ms.min(self.header.count));
+        }
+        let (mut chunks, mut found) = (self.chunks(from, MAX_TIME, false)?, 0);
+        while found < count
+            && let Some(page) = chunks.next()?
+        {
+            let head = Head::read(&page);
+            found += u64::from(head.count);
+            if head.first_ms < from {
+                found -= chunk::decode(&page, from - 1).len() as u64;
+            }
+        }
+        Ok(found >= count)
+    }
+
     /// The number of expired samples that are still stored.
     pub(crate) fn expired(&self) -> Result<u64> {
         let Some(until) = self.header.oldest_ms().checked_sub(1) else {

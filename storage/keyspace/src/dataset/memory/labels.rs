@@ -263,4 +263,11 @@ impl Dataset {
         all.filter(|it| self.owns(it.at.slot))
             .map(|it| (&*it.key, &*it.labels))
     }
+
+    /// Like [`Self::labelled`], for the keys with any label. Their order differs between replicas.
+    pub fn all_labelled(&self, db: DbIndex) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let all = self.database(self.physical(db)).labels.keys.iter();
+        all.filter(|it| self.owns(it.at.slot))
+            .map(|it| (&*it.key, &*it.labels))
+    }
 }
