@@ -29,8 +29,7 @@ impl<'a, End> Wanted<'a, End> {
         let end = end(args)?;
         let mut count = 1;
         if args.remaining() > 1 && args.flag("COUNT") {
-            let wrong = CommandError::reply("ERR count should be greater than 0");
-            count = positive(args.bytes()?).ok_or(wrong)?;
+            count = positive_count(args)?;
         }
         args.finish()?;
         Ok(Self { keys, end, count })
@@ -49,6 +48,11 @@ impl<'a, End> Wanted<'a, End> {
 
 fn positive(text: &[u8]) -> Option<usize> {
     parse_usize(text).filter(|number| *number > 0)
+}
+
+/// Takes a count of at least 1.
+pub(super) fn positive_count(args: &mut Args<'_>) -> CommandResult<usize> {
+    positive(args.bytes()?).ok_or(CommandError::reply("ERR count should be greater than 0"))
 }
 
 /// Takes the optional count of SPOP, LPOP or ZPOPMIN, which is the last argument.

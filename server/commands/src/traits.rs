@@ -113,6 +113,8 @@ pub struct Traits {
     pub finds_scripts: bool,
     /// The slots that it needs in a sharded cluster.
     pub spread: Spread,
+    /// It names a fieldset of its client, which must be [resolved](crate::hash::import) before it runs.
+    pub names_fieldset: bool,
     /// It selects a database.
     pub selects: bool,
     /// It runs at once inside MULTI, instead of being queued.
@@ -159,8 +161,8 @@ pub struct Traits {
     pub serializes: bool,
     /// How its reply shows that a part of it has failed.
     pub item_failure: ItemFailure,
-    /// Its forms that need a higher level than its row.
-    pub newer_form: Option<&'static NewerForm>,
+    /// Its forms that need a higher level than its row, the highest level first.
+    pub newer_forms: &'static [NewerForm],
 }
 
 impl Traits {
@@ -180,6 +182,7 @@ impl Traits {
         counts_keys: false,
         finds_scripts: false,
         spread: Spread::OneSlot,
+        names_fieldset: false,
         selects: false,
         never_waits: false,
         while_subscribed: false,
@@ -203,7 +206,7 @@ impl Traits {
         is_local: false,
         serializes: false,
         item_failure: ItemFailure::Error,
-        newer_form: None,
+        newer_forms: &[],
     };
 }
 
@@ -233,9 +236,14 @@ impl<H: Copy> Command<H> {
         self
     }
 
-    /// See [`Traits::newer_form`].
-    pub const fn newer_form(mut self, form: &'static NewerForm) -> Self {
-        self.traits.newer_form = Some(form);
+    /// Like [`Self::newer_forms`], if they all need the same level.
+    pub const fn newer_form(self, form: &'static NewerForm) -> Self {
+        self.newer_forms(std::slice::from_ref(form))
+    }
+
+    /// See [`Traits::newer_forms`].
+    pub const fn newer_forms(mut self, forms: &'static [NewerForm]) -> Self {
+        self.traits.newer_forms = forms;
         self
     }
 
@@ -319,6 +327,12 @@ impl<H: Copy> Command<H> {
     /// See [`Traits::finds_scripts`].
     pub const fn finds_scripts(mut self) -> Self {
         self.traits.finds_scripts = true;
+        self
+    }
+
+    /// See [`Traits::names_fieldset`].
+    pub const fn names_fieldset(mut self) -> Self {
+        self.traits.names_fieldset = true;
         self
     }
 
@@ -525,10 +539,8 @@ impl DataCommand {
     /// The level that must be in force.
     #[inline]
     pub fn needs_level(&self, args: &[&[u8]]) -> Level {
-        if let Some(form) = self.traits.newer_form
-            && args.len() >= form.least_args
-            && (form.is_used)(args)
-        {
+        let is_used = |form: &&NewerForm| args.len() >= form.least_args && (form.is_used)(args);
+        if let Some(form) = self.traits.newer_forms.iter().find(is_used) {
             return form.level;
         }
         if let Some(payload) = self.traits.payload.and_then(|at| args.get(at)) {

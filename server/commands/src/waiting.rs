@@ -110,6 +110,8 @@ pub type CountFn = fn(&[&[u8]]) -> usize;
 pub enum Want {
     /// An element of a list.
     List,
+    /// This many elements of a list, all at once. The number is at least 2.
+    ListOf(usize),
     /// A member of a sorted set.
     SortedSet,
     /// A stream entry that this group has not delivered. With a number, also a pending entry that has been idle for that many milliseconds.
@@ -123,7 +125,7 @@ pub enum Want {
 /// The data that a key has for the blocked clients with one [`Want`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Supply {
-    /// Enough for this many clients, if each pops one element.
+    /// Enough for this many clients, if each pops as few elements as it may.
     For(usize),
     /// Nothing until this time in milliseconds, unless the key changes.
     From(u64),
@@ -146,13 +148,15 @@ impl Want {
 
     /// The data that `key` has for `clients` blocked clients with this condition.
     pub fn supply(&self, view: &View<'_>, key: &[u8], clients: usize) -> storage::Result<Supply> {
-        let elements = |kind| {
+        let elements = |kind, each: usize| {
             let size = view.size(key)?.filter(|(found, _)| *found == kind);
-            Ok(Supply::For(size.map_or(0, |(_, size)| size.min(clients))))
+            let shares = size.map_or(0, |(_, size)| size / each);
+            Ok(Supply::For(shares.min(clients)))
         };
         let group = match self {
-            Self::List => return elements(Kind::List),
-            Self::SortedSet => return elements(Kind::ZSet),
+            Self::List => return elements(Kind::List, 1),
+            Self::ListOf(count) => return elements(Kind::List, *count),
+            Self::SortedSet => return elements(Kind::ZSet, 1),
             Self::News(group, claim_ms) => Some((group, *claim_ms)),
             Self::Entries => None,
             Self::Samples if view.exists(key)? => return Ok(Supply::Unknown),

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use keyspace::types::Limits;
 use prost::Message;
+use state_machine::Call;
 use storage::engine::Reader;
 use storage::ids::{DbIndex, FIRST_REGION};
 use storage::level::{BACKLOGS, Level, NEWEST};
@@ -27,6 +28,7 @@ const METERED: &str = "local before = os.clock() local reply = redis.pcall(unpac
 /// last word. Commands behind `!` are rare.
 const LISTS: &str = "RPUSH/LPUSH l & +|RPUSH l & +|LREM l 0/1/-1/3/-40 &|LPOS l &|LPOS l & RANK 2/-1/-3 COUNT 0/1/3 MAXLEN 0/#|\
     LINSERT l BEFORE/AFTER & &|LSET l #/-# &|LINDEX l #/-#|LRANGE l #/-# #/-#|LPOP/RPOP l ?|LMOVE l l LEFT RIGHT|LTRIM l ? -1/-2/-9|\
+    LMOVEM l l/l/other LEFT/RIGHT LEFT/RIGHT COUNT/EXACTLY ?/?/40 OBO/BULK|LMOVEM other l LEFT/RIGHT LEFT/RIGHT COUNT # OBO/BULK|\
     LTRIM l 0/#/-# -1/#/-#|OBJECT ENCODING l|!DUMP l|!60* LINSERT l BEFORE/AFTER 7 $|!60* LINSERT l AFTER 8 $|!PEXPIRE l 9999999";
 const STREAMS: &str = "40* XADD s > f &|9* XADD s > f ?|XGROUP CREATE s g/h 0 MKSTREAM|XREADGROUP GROUP g/h @ COUNT ?/25 STREAMS s >>|\
     XREADGROUP GROUP g @ COUNT 30 _/_/NOACK STREAMS s >>|XREADGROUP GROUP g @ COUNT ? STREAMS s 0/%|\
@@ -35,6 +37,7 @@ const STREAMS: &str = "40* XADD s > f &|9* XADD s > f ?|XGROUP CREATE s g/h 0 MK
     XAUTOCLAIM s g @ 0/#/900 0/% COUNT ? _/JUSTID|XPENDING s g/h|XPENDING s g -/% ++/% ? _/@|XPENDING s g IDLE # - ++ ? _/@|\
     XINFO STREAM s _/FULL|XINFO GROUPS s|XINFO CONSUMERS s g|XDEL s % % %|XACKDEL s g KEEPREF/DELREF/ACKED IDS 3 % % %|\
     XDELEX s DELREF/ACKED IDS 2 % %|XRANGE s % ++/% COUNT ?|XREVRANGE s % -/% COUNT ?|XREAD COUNT ? STREAMS s s % %|\
+    XREAD MAXCOUNT/MAXSIZE ?/# STREAMS s s % %|XREADGROUP GROUP g @ MAXCOUNT/MAXSIZE ?/# STREAMS s s 0/>> %/>>|\
     XGROUP CREATECONSUMER s g @|!XGROUP DELCONSUMER s g/h @|!XGROUP DESTROY s g/h|!XGROUP SETID s g %|!XREADGROUP GROUP h @ STREAMS s >>|\
     !XTRIM s MAXLEN =/~ # _/DELREF/ACKED|!XTRIM s MINID =/~ % _/DELREF/ACKED|!XADD s _/DELREF/ACKED MAXLEN ~ # LIMIT 0/20 > f &|\
     !XADD s _/ACKED MAXLEN # >/1-1 f &|!XDEL s % +|!XIDMPRECORD s p & %|!XCFGSET s IDMP-MAXSIZE ?";
@@ -47,7 +50,7 @@ const STALE: &str = "20* XADD s > f ?|XGROUP CREATE s g/h 0 MKSTREAM|XREADGROUP 
     XINFO GROUPS s|!XTRIM s MAXLEN ?/#|!XSETID s > ENTRIESADDED #";
 const SETS: &str = "40* ZADD z ?/#/0/-0/inf ^|SADD e ^ +|SADD few ^ ^|ZADD some ? ^ ? ^|ZREM z ^ ^ ^|ZINCRBY z ? ^|ZRANK/ZREVRANK z ^|\
     ZCOUNT z -inf/#/0 inf/#|ZRANGE z #/-# #/-# WITHSCORES|ZPOPMIN/ZPOPMAX z ?|ZRANGEBYSCORE z ? # LIMIT ? ?|ZREMRANGEBYRANK z 60 62|\
-    SINTER/SDIFF few/none e _/other|SINTERCARD 2 e few|SINTERSTORE/SDIFFSTORE other few e|ZINTER/ZDIFF 3 some/few z e WITHSCORES|\
+    SINTER/SDIFF few/none e _/other|SINTERCARD/SDIFFCARD 2 few e|SINTERSTORE/SDIFFSTORE other few e|ZINTER/ZDIFF 3 some/few z e WITHSCORES|\
     ZINTERSTORE/ZDIFFSTORE out 2 some/few z|ZINTERCARD 2 z e|!DEL few some|!SINTERSTORE e e few|!ZINTERSTORE z 2 z some";
 
 const STRINGS: &str = "SET a/b/c LONG/LONG/?|MSET a LONG/? b LONG/?|APPEND a/b/c LONG/?|GET/GETDEL/DEL/STRLEN a/b/c|SETRANGE a/b # ?|\
@@ -160,6 +163,20 @@ impl Trial {
                     .collect()
             })
             .collect()
+    }
+
+    /// Like [`Self::commands`], without those that a node would refuse at the trial's level.
+    fn allowed_commands(&mut self, all: &str) -> Vec<Arguments> {
+        loop {
+            let commands = self.commands(all);
+            let is_allowed = |command: &Arguments| {
+                let args = Vec::from_iter(command.iter().map(Vec::as_slice));
+                Call::find(&args).unwrap().command.needs_level(&args) <= self.level
+            };
+            if commands.iter().all(is_allowed) {
+                return commands;
+            }
+        }
     }
 
     fn entry(&self, commands: &[Arguments]) -> RaftCmdRequest {
@@ -275,7 +292,7 @@ fn compare(all: &str, key: &str) {
             }
             trial.now_ms += [0, 0, 1, 30][trial.below(4)];
             let commands: Vec<_> = (0..=trial.below(4))
-                .flat_map(|_| trial.commands(all))
+                .flat_map(|_| trial.allowed_commands(all))
                 .collect();
             trial.run(&commands);
             on_parts += usize::from(

@@ -1,7 +1,7 @@
-//! The commands and options of Redis 8 and Valkey 9 on strings, hashes, bitmaps, sorted sets and places wait for their level.
+//! The commands and options of Redis 8 and Valkey 9 wait for their level.
 
 use node::region::batch::needs_level;
-use storage::level::{Level, REDIS_8, SAFEGUARDS};
+use storage::level::{Level, PREVIOUS, REDIS_8, REDIS_8_10, SAFEGUARDS};
 
 use super::script_work::Replica;
 
@@ -173,4 +173,33 @@ fn new_options_of_an_index_need_their_level() {
     ] {
         assert_eq!(level_of(command), level, "{command}");
     }
+}
+
+#[test]
+fn commands_of_redis_8_10_wait_for_their_level() {
+    for (command, error) in [
+        ("LMOVEM l m LEFT RIGHT", UNKNOWN),
+        ("BLMOVEM l m LEFT RIGHT 0", UNKNOWN),
+        ("SUNIONCARD 1 set", UNKNOWN),
+        ("SDIFFCARD 1 set", UNKNOWN),
+        ("XREAD MAXSIZE 1 STREAMS x 0", SYNTAX),
+        (
+            "XREADGROUP GROUP g c CLAIM 0 MAXCOUNT 1 STREAMS x >",
+            SYNTAX,
+        ),
+        ("HIMPORT HELP", UNKNOWN),
+    ] {
+        assert_eq!(level_of(command), REDIS_8_10, "{command}");
+        let [old, new] = [PREVIOUS, REDIS_8_10].map(|level| {
+            let replica = replica(level);
+            replica.apply(&["XGROUP", "CREATE", "x", "g", "0", "MKSTREAM"]);
+            in_script(&replica, command)
+        });
+        assert_eq!((&*old, &*new), (error, "fine"), "{command}");
+    }
+    for command in ["HIMPORT PREPARE set f", "HIMPORT SET h set v"] {
+        assert_eq!(in_script(&replica(PREVIOUS), command), UNKNOWN);
+    }
+    assert_eq!(level_of("HIMPORT SET h set v"), REDIS_8_10);
+    assert!(level_of("XREAD COUNT 1 STREAMS MAXCOUNT MAXSIZE 0 0") < REDIS_8);
 }

@@ -415,6 +415,7 @@ fn each_command_on_a_large_value_has_a_row() {
             "bf.load",
             "bf.loadchunk",
             "ts._load",
+            "himport|set",
         ]
         .contains(&it.name)
     });

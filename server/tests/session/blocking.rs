@@ -114,6 +114,48 @@ fn blocked_clients_are_served_in_arrival_order() {
 }
 
 #[test]
+fn a_client_that_needs_several_elements_keeps_its_place_and_blocks_nobody() {
+    let node = node();
+    let mut client = node.connect();
+    let three = wait(&node, "BLMOVEM l to LEFT RIGHT 0 EXACTLY 3 BULK");
+    let one = wait(&node, "BLPOP l 0");
+    assert_eq!(client.text("RPUSH l a b"), "2");
+    assert_eq!(one.join().expect("no panic"), "l a");
+    assert_eq!(client.text("LINSERT l AFTER b c"), "2");
+    assert_eq!(client.text("EXISTS to"), "0");
+    assert_eq!(client.text("RPUSHX l d"), "3");
+    assert_eq!(three.join().expect("no panic"), "b c d");
+
+    let waiting = [
+        "BLMOVEM l next LEFT RIGHT 0 EXACTLY 2 BULK",
+        "BLPOP l 0",
+        "BLMOVEM l to LEFT RIGHT 0 COUNT 9 BULK",
+        "BLMOVEM next to RIGHT RIGHT 0 EXACTLY 2 OBO",
+    ]
+    .map(|command| wait(&node, command));
+    assert_eq!(client.text("RPUSH l 1 2 3 4 5"), "5");
+    let served = waiting.map(|waiting| waiting.join().expect("no panic"));
+    assert_eq!(served, ["1 2", "l 3", "4 5", "2 1"]);
+}
+
+#[test]
+fn a_blocked_stream_read_keeps_its_cap() {
+    let node = node();
+    let mut client = node.connect();
+    assert_eq!(client.text("XGROUP CREATE x g $ MKSTREAM"), "OK");
+    let waiting = [
+        "XREAD MAXCOUNT 1 BLOCK 0 STREAMS none x $ $",
+        "XREADGROUP GROUP g ann MAXSIZE 1 BLOCK 0 STREAMS x >",
+    ]
+    .map(|command| wait(&node, command));
+    client
+        .text("EVAL redis.call('xadd','x','1-1','f','v');redis.call('xadd','x','2-1','f','v') 1 x");
+    for waiting in waiting {
+        assert_eq!(waiting.join().expect("no panic"), "x 1-1 f v");
+    }
+}
+
+#[test]
 fn any_command_that_adds_elements_unblocks_a_client() {
     let node = node();
     let mut client = node.connect();

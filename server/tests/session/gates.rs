@@ -124,3 +124,13 @@ fn a_full_memory_makes_room_or_refuses() {
         (client.text("SET k v") == "OK").then_some(())
     });
 }
+
+#[test]
+fn the_error_for_backup_names_the_command_to_use() {
+    let node = Node::start(&[]);
+    let reply = node.connect().text("backup START");
+    assert!(
+        reply.starts_with("ERR unknown command 'BACKUP'. Use RAFT.BACKUP"),
+        "{reply}"
+    );
+}

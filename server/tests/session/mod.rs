@@ -9,6 +9,7 @@ mod cold;
 mod commandlog;
 mod conversations;
 mod expiry;
+mod fieldsets;
 mod filters;
 mod gates;
 mod key_events;

@@ -35,7 +35,7 @@ const READS: &[(&str, &[&str])] = &[
         "SADD k a",
         &[
             "SRANDMEMBER k", "SMEMBERS k", "SISMEMBER k a", "SMISMEMBER k a", "SCARD k", "SINTER none k", "SINTERCARD 2 none k",
-            "SUNION none k", "SDIFF none k", "SSCAN k 0",
+            "SUNION none k", "SDIFF none k", "SUNIONCARD 2 none k", "SDIFFCARD 2 none k", "SSCAN k 0",
         ],
     ),
     ("RPUSH k 1", &["LINDEX k 0", "LLEN k", "LPOS k 1", "LRANGE k 0 1", "SORT_RO k"]),

@@ -40,6 +40,7 @@ mod membership;
 mod memory_only;
 mod metrics;
 mod moving;
+mod older_replicas;
 mod overrides;
 mod paged;
 mod pause;

@@ -129,6 +129,7 @@ pub struct Client {
     watched_keys: AtomicUsize,
     watch_bytes: AtomicUsize,
     prefixes_bytes: AtomicUsize,
+    fieldsets_bytes: AtomicUsize,
     /// The bytes that [`ClientRegistry::count_memory`] last counted for it.
     counted_bytes: AtomicUsize,
     /// It executes something.
@@ -255,6 +256,7 @@ impl Client {
             watched_keys: AtomicUsize::new(0),
             watch_bytes: AtomicUsize::new(0),
             prefixes_bytes: AtomicUsize::new(0),
+            fieldsets_bytes: AtomicUsize::new(0),
             counted_bytes: AtomicUsize::new(0),
             busy: AtomicBool::new(false),
             writing: AtomicBool::new(false),
@@ -280,6 +282,7 @@ impl Client {
         self.note_queue(None);
         self.note_watch(None);
         self.note_prefixes(0);
+        self.note_fieldsets(0);
         self.set_db(DbIndex(0));
         self.set_protocol(Protocol::Resp2);
     }
@@ -395,6 +398,11 @@ impl Client {
         self.prefixes_bytes.store(bytes, Ordering::Relaxed);
     }
 
+    /// Notes the memory of its fieldsets.
+    pub fn note_fieldsets(&self, bytes: usize) {
+        self.fieldsets_bytes.store(bytes, Ordering::Relaxed);
+    }
+
     /// How many commands wait for EXEC; `None` without MULTI.
     pub fn queued(&self) -> Option<usize> {
         Some(self.queued.load(Ordering::Relaxed)).filter(|queued| *queued != NO_QUEUE)
@@ -445,6 +453,7 @@ impl Client {
             + self.queue_bytes()
             + self.watch_bytes.load(Ordering::Relaxed)
             + self.prefixes_bytes.load(Ordering::Relaxed)
+            + self.fieldsets_bytes.load(Ordering::Relaxed)
             + buffers.output_room
             + self.mailbox.waiting_bytes()
             + self.lines_bytes.load(Ordering::Relaxed)

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use commands::hash::import::Fieldsets;
 use resp::Protocol;
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
@@ -116,6 +117,8 @@ pub struct Session {
     pub unprobed_pipelines: u8,
     /// The keys that it watches.
     pub watch: Option<SessionWatch>,
+    /// The fieldsets of HIMPORT.
+    pub fieldsets: Fieldsets,
     /// Its feed of commands, after MONITOR.
     pub monitor: Option<MonitorFeed>,
     /// What it has subscribed to.
@@ -147,6 +150,7 @@ impl Session {
             window: Window::default(),
             unprobed_pipelines: 0,
             watch: None,
+            fieldsets: Fieldsets::default(),
             monitor: None,
             publishes_in_entry: false,
             is_sentinel: false,

@@ -9,6 +9,7 @@ mod acl;
 mod argument;
 mod cluster;
 mod connection;
+mod fieldsets;
 mod pubsub;
 mod raft;
 mod replication;
@@ -116,6 +117,7 @@ impl Doc {
 
 static TABLES: &[&[Doc]] = &[
     connection::DOCS,
+    fieldsets::DOCS,
     cluster::DOCS,
     server::DOCS,
     raft::DOCS,

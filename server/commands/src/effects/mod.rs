@@ -134,7 +134,7 @@ impl Effects {
     }
 
     /// Adds `name key element...`, unless there is no element.
-    fn push_elements<'a>(
+    pub(crate) fn push_elements<'a>(
         &mut self,
         db: DbIndex,
         name: &'a [u8],

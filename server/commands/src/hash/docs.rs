@@ -95,6 +95,28 @@ pub(super) const HGETEX: &Doc = &Doc::new(
     FIELDS,
 ]);
 
+pub(super) const HIMPORT: &Doc = &Doc::new(
+    "himport",
+    "8.10.0",
+    "Commands that create many hashes with the same fields.",
+)
+.complexity("Depends on the subcommand.");
+
+pub(super) const HIMPORT_HELP: &Doc =
+    &Doc::new("himport|help", "8.10.0", "Describes the subcommands.").complexity("O(1)");
+
+pub(super) const HIMPORT_SET: &Doc = &Doc::new(
+    "himport|set",
+    "8.10.0",
+    "Creates or replaces a hash, with one value for each field of a fieldset.",
+)
+.complexity("O(N) where N is the number of fields")
+.arguments(&[
+    KEY,
+    Argument::string("fieldset-name"),
+    Argument::string("value").multiple(),
+]);
+
 pub(super) const HINCRBY: &Doc = &Doc::new(
     "hincrby",
     "2.0.0",

@@ -1,5 +1,7 @@
 //! Hashes: values by field. The table is here, the handlers in the modules below.
 
+pub mod import;
+
 mod count;
 mod docs;
 mod expire;
@@ -10,6 +12,7 @@ mod write;
 
 use keyspace::dataset::Object;
 use keyspace::types::{HashRef, Item};
+use storage::level::REDIS_8_10;
 
 pub(crate) use self::write::set_fields;
 use super::context::{ReadContext, WriteContext};
@@ -18,10 +21,10 @@ use super::docs::Doc;
 use super::effects::rules;
 use super::error::{CommandError, CommandResult};
 use super::expiry::Unit;
-use super::key_specs::{DELETE, INSERT, INSPECT, MODIFY, READ, TAKE, UPDATE};
+use super::key_specs::{DELETE, INSERT, INSPECT, MODIFY, OVERWRITE, READ, TAKE, UPDATE};
 use super::needs;
-use super::spec::{DataCommand, Group, ReadFn, WriteFn};
-use super::traits::UnixTime;
+use super::spec::{DataCommand, Flags, Group, ReadFn, WriteFn};
+use super::traits::{Time, UnixTime};
 use super::unchanged;
 
 const HASH: Group = Group::Hash;
@@ -129,6 +132,21 @@ pub static COMMANDS: &[DataCommand] = &[
         .fast()
         .newer_form(&options::NEWER_SET)
         .unix_time(&options::TIME_OF_SET),
+    DataCommand::container(docs::HIMPORT, HASH, HIMPORT).since(REDIS_8_10),
+];
+
+/// The other subcommands run on the connection: see [`import::FieldsetCommand`].
+static HIMPORT: &[DataCommand] = &[
+    DataCommand::write(docs::HIMPORT_SET, -5, HASH, &[OVERWRITE.at(2)], import::set)
+        .effects(rules::first_key)
+        .names_fieldset()
+        .overwrites(0)
+        .time(Time::Quick)
+        .deny_oom()
+        .since(REDIS_8_10),
+    DataCommand::free(docs::HIMPORT_HELP, 2, HASH, import::help)
+        .flags(Flags::LOADING.with(Flags::STALE))
+        .since(REDIS_8_10),
 ];
 
 /// A command that reads the expiries of fields.

@@ -11,6 +11,27 @@ const LEFT_OR_RIGHT: &[Argument] = &[
 const COUNT: Argument = Argument::integer("count").optional();
 const TIMEOUT: Argument = Argument::double("timeout");
 
+const HOW_MANY: Argument = Argument::block(
+    "how-many",
+    &[
+        Argument::oneof(
+            "selector",
+            &[
+                Argument::integer("count").after("COUNT"),
+                Argument::integer("exactly").after("EXACTLY"),
+            ],
+        ),
+        Argument::oneof(
+            "ordering",
+            &[
+                Argument::token("obo", "OBO"),
+                Argument::token("bulk", "BULK"),
+            ],
+        ),
+    ],
+)
+.optional();
+
 pub(super) const BLMOVE: &Doc = &Doc::new(
     "blmove",
     "6.2.0",
@@ -24,6 +45,22 @@ pub(super) const BLMOVE: &Doc = &Doc::new(
     Argument::oneof("wherefrom", LEFT_OR_RIGHT),
     Argument::oneof("whereto", LEFT_OR_RIGHT),
     TIMEOUT,
+]);
+
+pub(super) const BLMOVEM: &Doc = &Doc::new(
+    "blmovem",
+    "8.10.0",
+    "Takes several elements from an end of a list, adds them to an end of another, and returns them. \
+     Waits until there are enough.",
+)
+.complexity("O(N) where N is the number of moved elements")
+.arguments(&[
+    Argument::key("source", 0),
+    Argument::key("destination", 1),
+    Argument::oneof("wherefrom", LEFT_OR_RIGHT),
+    Argument::oneof("whereto", LEFT_OR_RIGHT),
+    TIMEOUT,
+    HOW_MANY,
 ]);
 
 pub(super) const BLMPOP: &Doc = &Doc::new(
@@ -105,6 +142,20 @@ pub(super) const LMOVE: &Doc = &Doc::new(
     Argument::key("destination", 1),
     Argument::oneof("wherefrom", LEFT_OR_RIGHT),
     Argument::oneof("whereto", LEFT_OR_RIGHT),
+]);
+
+pub(super) const LMOVEM: &Doc = &Doc::new(
+    "lmovem",
+    "8.10.0",
+    "Takes several elements from an end of a list, adds them to an end of another, and returns them.",
+)
+.complexity("O(N) where N is the number of moved elements")
+.arguments(&[
+    Argument::key("source", 0),
+    Argument::key("destination", 1),
+    Argument::oneof("wherefrom", LEFT_OR_RIGHT),
+    Argument::oneof("whereto", LEFT_OR_RIGHT),
+    HOW_MANY,
 ]);
 
 pub(super) const LMPOP: &Doc = &Doc::new(

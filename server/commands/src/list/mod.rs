@@ -4,13 +4,14 @@ mod blocking;
 mod docs;
 mod ends;
 mod find;
+mod move_many;
 mod moves;
 mod needs;
 mod position;
 
 use keyspace::dataset::{Object, index_range};
 use keyspace::types::{End, ListRef};
-use storage::level::WAITS;
+use storage::level::{REDIS_8_10, WAITS};
 
 use super::args::{self, Args};
 use super::context::WriteContext;
@@ -148,7 +149,20 @@ pub static COMMANDS: &[DataCommand] = &[
         .deny_oom()
         .waits(blocking::FOR_SOURCE)
         .since(WAITS),
+    move_many_row(docs::LMOVEM, -5),
+    move_many_row(docs::BLMOVEM, -6).waits(move_many::FOR_ENOUGH_ELEMENTS),
 ];
+
+/// A command that moves several elements.
+const fn move_many_row(doc: &'static Doc, arity: i32) -> DataCommand {
+    DataCommand::write(doc, arity, LIST, MOVED, move_many::lmovem)
+        .effects(move_many::effects)
+        .brings(move_many::max_count)
+        .selecting(move_many::needs)
+        .time(Time::LongIf(move_many::may_move_many))
+        .deny_oom()
+        .since(REDIS_8_10)
+}
 
 /// A command that adds elements at one end.
 const fn push_row(doc: &'static Doc, handler: WriteFn) -> DataCommand {

@@ -1,4 +1,4 @@
-//! Operations on several sets: SINTER SINTERCARD SINTERSTORE SUNION SUNIONSTORE SDIFF SDIFFSTORE.
+//! Operations on several sets: SINTER SINTERCARD SINTERSTORE SUNION SUNIONCARD SUNIONSTORE SDIFF SDIFFCARD SDIFFSTORE.
 //!
 //! The sets are read in place. Only a stored result is copied, because its destination may be one of the inputs.
 
@@ -15,7 +15,6 @@ use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_usize;
 use super::super::reply::write_item;
-use super::super::work::Work;
 use super::set;
 use crate::budget::{self, Budget};
 use crate::spec::Group;
@@ -48,8 +47,11 @@ pub(super) fn answer(
     Ok(())
 }
 
-/// SINTERCARD numkeys key [key ...] [LIMIT limit]
-pub(super) fn sintercard(
+/// - SINTERCARD numkeys key [key ...] [LIMIT limit]
+/// - SUNIONCARD numkeys key [key ...] [APPROX] [LIMIT limit]
+/// - SDIFFCARD numkeys key [key ...] [LIMIT limit]
+pub(super) fn count(
+    operation: Operation,
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
@@ -61,17 +63,21 @@ pub(super) fn sintercard(
         .map_err(|_| CommandError::TOO_FEW_KEYS)?;
     let mut limit = 0;
     while !args.is_empty() {
+        // APPROX permits an estimate. The count is exact all the same.
+        if operation == Operation::Unite && args.flag("APPROX") {
+            continue;
+        }
         if args.remaining() < 2 || !args.flag("LIMIT") {
             return Err(CommandError::SYNTAX);
         }
         limit = parse_usize(args.bytes()?).ok_or(CommandError::NEGATIVE_LIMIT)?;
     }
     let objects = look_up(&ctx.view, keys, View::lookup, is_source)?;
-    if ctx.defers(Work::Smallest.of(&objects)) {
+    if ctx.defers(operation.work().of(&objects)) {
         return Ok(());
     }
     let mut found = 0;
-    run(Operation::Intersect, &ctx.view, &objects, &mut |_| {
+    run(operation, &ctx.view, &objects, &mut |_| {
         found += 1;
         if found == limit {
             ControlFlow::Break(())

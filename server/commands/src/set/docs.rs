@@ -31,6 +31,18 @@ pub(super) const SDIFF: &Doc = &Doc::new(
 .tips(&["nondeterministic_output_order"])
 .arguments(&[KEY.multiple()]);
 
+pub(super) const SDIFFCARD: &Doc = &Doc::new(
+    "sdiffcard",
+    "8.10.0",
+    "Counts the members of a set that no other set has.",
+)
+.complexity("O(N) where N is the number of members of all sets")
+.arguments(&[
+    Argument::integer("numkeys"),
+    KEY.multiple(),
+    Argument::integer("limit").after("LIMIT").optional(),
+]);
+
 pub(super) const SDIFFSTORE: &Doc = &Doc::new(
     "sdiffstore",
     "1.0.0",
@@ -127,6 +139,19 @@ pub(super) const SUNION: &Doc = &Doc::new("sunion", "1.0.0", "Returns the union 
     .complexity("O(N)")
     .tips(&["nondeterministic_output_order"])
     .arguments(&[KEY.multiple()]);
+
+pub(super) const SUNIONCARD: &Doc = &Doc::new(
+    "sunioncard",
+    "8.10.0",
+    "Counts the distinct members of several sets.",
+)
+.complexity("O(N) where N is the number of members of all sets")
+.arguments(&[
+    Argument::integer("numkeys"),
+    KEY.multiple(),
+    Argument::token("approx", "APPROX").optional(),
+    Argument::integer("limit").after("LIMIT").optional(),
+]);
 
 pub(super) const SUNIONSTORE: &Doc =
     &Doc::new("sunionstore", "1.0.0", "Stores the union of several sets.")

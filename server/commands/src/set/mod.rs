@@ -7,6 +7,7 @@ mod member;
 
 use keyspace::dataset::{Object, Taken};
 use keyspace::types::SetRef;
+use storage::level::REDIS_8_10;
 
 use super::algebra::{Operation, intersected, subtracted};
 use super::args;
@@ -22,6 +23,8 @@ use super::work::{self, Work};
 
 const SET: Group = Group::Set;
 const SOURCES: &[KeySpec] = &[READ.from(1)];
+/// The number of sources, sources.
+const COUNTED: &[KeySpec] = &[READ.counted(1)];
 /// Destination, sources.
 const STORED: &[KeySpec] = &[OVERWRITE, READ.from(2)];
 
@@ -47,19 +50,26 @@ pub static COMMANDS: &[DataCommand] = &[
     })
     .selecting(intersected::<1, false>)
     .cost(Cost::Combines(Work::Smallest)),
-    DataCommand::read(
-        docs::SINTERCARD,
-        -3,
-        SET,
-        &[READ.counted(1)],
-        algebra::sintercard,
-    )
+    DataCommand::read(docs::SINTERCARD, -3, SET, COUNTED, |ctx, args, out| {
+        algebra::count(Operation::Intersect, ctx, args, out)
+    })
     .selecting(intersected::<1, true>)
     .cost(Cost::Combines(Work::Smallest)),
     DataCommand::read(docs::SUNION, -2, SET, SOURCES, |ctx, args, out| {
         algebra::answer(Operation::Unite, ctx, args, out)
     })
     .cost(Cost::Combines(Work::All)),
+    DataCommand::read(docs::SUNIONCARD, -3, SET, COUNTED, |ctx, args, out| {
+        algebra::count(Operation::Unite, ctx, args, out)
+    })
+    .cost(Cost::Combines(Work::All))
+    .since(REDIS_8_10),
+    DataCommand::read(docs::SDIFFCARD, -3, SET, COUNTED, |ctx, args, out| {
+        algebra::count(Operation::Subtract, ctx, args, out)
+    })
+    .selecting(subtracted::<1, true>)
+    .cost(Cost::Combines(Work::First))
+    .since(REDIS_8_10),
     DataCommand::read(docs::SDIFF, -2, SET, SOURCES, |ctx, args, out| {
         algebra::answer(Operation::Subtract, ctx, args, out)
     })

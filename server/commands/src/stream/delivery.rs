@@ -7,6 +7,7 @@ use storage::level::{Level, REDIS_8};
 
 use super::super::error::{CommandError, CommandResult};
 
+use super::cap::ReplyMeter;
 use super::read::write_key;
 use super::{elapsed_ms, one_more, parse, write_entry, write_id, write_id_and_fields};
 
@@ -62,16 +63,15 @@ impl Delivery<'_> {
         wanted: GroupRead,
         stream: &mut Stream,
         edit: &mut Edit<'_>,
+        meter: &mut ReplyMeter,
         out: &mut Writer<'_>,
     ) -> (Option<usize>, bool) {
         let now_ms = self.now_ms;
         let is_new = stream.see_consumer(self.group, self.consumer, now_ms, false, edit);
         let answered = match wanted {
-            GroupRead::New => self.new_entries(stream, edit, out),
-            GroupRead::Pending(after) => {
-                write_key(self.key, out);
-                Some(self.pending_entries(after, stream, edit, out))
-            }
+            GroupRead::New => self.new_entries(stream, edit, meter, out),
+            GroupRead::Pending(after) => write_key(self.key, meter, out)
+                .then(|| self.pending_entries(after, stream, edit, meter, out)),
         };
         (answered, is_new)
     }
@@ -91,6 +91,7 @@ impl Delivery<'_> {
         &self,
         stream: &mut Stream,
         edit: &mut Edit<'_>,
+        meter: &mut ReplyMeter,
         out: &mut Writer<'_>,
     ) -> Option<usize> {
         let view = stream.as_ref();
@@ -101,13 +102,12 @@ impl Delivery<'_> {
         let mut claimable = claimable.into_iter().flatten().take(self.count).peekable();
         let first = group.last_id.next();
         let first = first.filter(|first| view.last_entry_id() >= Some(*first));
-        if first.is_none() && claimable.peek().is_none() {
+        if (first.is_none() && claimable.peek().is_none()) || !write_key(self.key, meter, out) {
             return None;
         }
-        write_key(self.key, out);
         let (start, mut claimed, mut new) = (out.mark(), Vec::new(), Vec::new());
         for (entry, pending) in claimable {
-            if self.is_full(claimed.len(), start, out) {
+            if self.is_full(claimed.len(), start, out) || !meter.admits_entry(out) {
                 break;
             }
             claimed.push((entry.id, one_more(pending.count, self.level)));
@@ -120,7 +120,7 @@ impl Delivery<'_> {
             .flatten()
             .take(self.count - claimed.len())
         {
-            if self.is_full(claimed.len() + new.len(), start, out) {
+            if self.is_full(claimed.len() + new.len(), start, out) || !meter.admits_entry(out) {
                 break;
             }
             new.push(entry.id);
@@ -161,6 +161,7 @@ impl Delivery<'_> {
         after: StreamId,
         stream: &mut Stream,
         edit: &mut Edit<'_>,
+        meter: &mut ReplyMeter,
         out: &mut Writer<'_>,
     ) -> usize {
         let view = stream.as_ref();
@@ -173,7 +174,7 @@ impl Delivery<'_> {
         let mut again = Vec::new();
         let (start, mut count) = (out.mark(), 0);
         for &id in pending.take(self.count) {
-            if self.is_full(count, start, out) {
+            if self.is_full(count, start, out) || !meter.admits_entry(out) {
                 break;
             }
             count += 1;

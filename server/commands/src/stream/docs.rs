@@ -55,6 +55,8 @@ const IDS: Argument = Argument::block(
 const PRODUCER: Argument = Argument::string("pid");
 const MESSAGE: Argument = Argument::string("iid");
 
+const MAXCOUNT: Argument = Argument::integer("maxcount").after("MAXCOUNT").optional();
+const MAXSIZE: Argument = Argument::integer("maxsize").after("MAXSIZE").optional();
 const BLOCK: Argument = Argument::integer("milliseconds").after("BLOCK").optional();
 const STREAMS: Argument = Argument::block(
     "streams",
@@ -312,7 +314,7 @@ pub(super) const XRANGE: &Doc =
 
 pub(super) const XREAD: &Doc = &Doc::new("xread", "5.0.0", "Reads new entries of streams.")
     .complexity("O(N) with N entries that are told")
-    .arguments(&[COUNT, BLOCK, STREAMS]);
+    .arguments(&[COUNT, MAXCOUNT, MAXSIZE, BLOCK, STREAMS]);
 
 pub(super) const XREADGROUP: &Doc = &Doc::new(
     "xreadgroup",
@@ -323,6 +325,8 @@ pub(super) const XREADGROUP: &Doc = &Doc::new(
 .arguments(&[
     Argument::block("group-block", &[GROUP, CONSUMER]).after("GROUP"),
     COUNT,
+    MAXCOUNT,
+    MAXSIZE,
     BLOCK,
     Argument::integer("min-idle-time").after("CLAIM").optional(),
     Argument::token("noack", "NOACK").optional(),

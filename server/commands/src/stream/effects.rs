@@ -221,9 +221,9 @@ fn deletion(
 /// XREADGROUP without BLOCK. The replica records its own delivery time.
 pub(super) fn delivered(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     if let Ok(request) = Request::parse(&mut Args::new(write.args), true)
-        && request.claim_ms.is_some()
+        && (request.claim_ms.is_some() || request.cap.is_set())
     {
-        return delivered_with_claims(&request, write, txn, effects);
+        return delivered_by_reply(&request, write, txn, effects);
     }
     let (mut kept, mut rest) = (Vec::new(), write.args);
     while let Some(word) = rest.first() {
@@ -244,8 +244,8 @@ pub(super) fn delivered(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effe
     Ok(())
 }
 
-/// XREADGROUP with CLAIM: sets the returned entries, and the group's position.
-fn delivered_with_claims(
+/// XREADGROUP with options that older replicas lack: sets the returned entries, and the group's position.
+fn delivered_by_reply(
     request: &Request<'_>,
     write: &Write<'_>,
     txn: &Txn<'_>,

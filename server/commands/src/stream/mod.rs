@@ -1,6 +1,7 @@
 //! Streams: entries by ascending id, and consumer groups. The table is here, the handlers in the modules below.
 
 mod add;
+mod cap;
 mod claim;
 mod costs;
 mod delete;
@@ -53,6 +54,7 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::XREAD, -4, STREAM, read::KEYS, read::xread)
         .cost(cost::STREAM_SEARCH)
         .selecting(needs::read_after)
+        .newer_form(&read::WITH_CAP)
         .waits(read::FOR_ENTRIES),
     DataCommand::read(docs::XPENDING, -3, STREAM, &[READ], claim::xpending)
         .selecting(needs::listed)
@@ -123,7 +125,7 @@ pub static COMMANDS: &[DataCommand] = &[
     )
     .effects(effects::delivered)
     .selecting(needs::delivered)
-    .newer_form(&read::WITH_CLAIM)
+    .newer_forms(&read::WITH_CAP_OR_CLAIM)
     .cost(Cost::Of(costs::xreadgroup))
     .waits(read::FOR_NEW_ENTRIES)
     .work(Work::Some(read::count_delivered))

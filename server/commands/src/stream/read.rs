@@ -3,7 +3,7 @@
 use keyspace::dataset::{GroupNeed, Object, View};
 use keyspace::types::stream::StreamId;
 use resp::Writer;
-use storage::level::{Level, NEWEST, REDIS_8};
+use storage::level::{Level, NEWEST, REDIS_8, REDIS_8_10};
 
 use super::super::args::{Args, QUICK_COUNT};
 use super::super::context::{ReadContext, WriteContext};
@@ -14,8 +14,9 @@ use super::super::positions::Keys;
 use super::super::traits::NewerForm;
 use super::super::waiting::{self, Blocking, Ready, Want};
 use super::super::work::{self, EDITED_FROM_ONE_IN};
+use super::cap::{ReplyCap, ReplyMeter};
 use super::delivery::{Delivery, GroupRead};
-use super::{limits, look, needs, parse, stream, write_entries};
+use super::{limits, look, needs, parse, stream, write_entry};
 use crate::budget::Budget;
 
 /// The arguments of XREAD and XREADGROUP.
@@ -30,6 +31,7 @@ pub(super) struct Request<'a> {
     block_ms: Option<u64>,
     /// The most entries from each stream.
     pub(super) count: usize,
+    pub(super) cap: ReplyCap,
     pub(super) keys: &'a [&'a [u8]],
     pub(super) ids: &'a [&'a [u8]],
 }
@@ -63,6 +65,8 @@ impl<'a> Request<'a> {
             } else if left > 1 && level >= REDIS_8 && args.flag("CLAIM") {
                 only_of_group("CLAIM", in_group)?;
                 request.claim_ms = Some(min_idle_ms(args.bytes()?)?);
+            } else if left > 1 && level >= REDIS_8_10 && request.cap.take_option(args)? {
+                continue;
             } else if left > 1 && args.flag("STREAMS") {
                 request.split(args.rest(), in_group, level)?;
                 break;
@@ -81,6 +85,13 @@ impl<'a> Request<'a> {
                 "ERR Missing GROUP option for XREADGROUP",
             ));
         }
+        let is_below_count = |max_count| max_count < request.count;
+        if request.count < usize::MAX && request.cap.max_count.is_some_and(is_below_count) {
+            return Err(CommandError::reply(
+                "ERR MAXCOUNT must be greater than or equal to COUNT",
+            ));
+        }
+        request.count = request.count.min(request.cap.most_entries());
         Ok(request)
     }
 
@@ -108,14 +119,28 @@ fn min_idle_ms(arg: &[u8]) -> CommandResult<u64> {
         .map_err(|_| CommandError::reply("ERR min-idle-time must be a positive integer"))
 }
 
-/// XREADGROUP with CLAIM.
-pub(super) static WITH_CLAIM: NewerForm = NewerForm {
-    level: REDIS_8,
-    least_args: 9,
-    is_used: |args| {
-        Request::parse(&mut Args::new(args), true).is_ok_and(|it| it.claim_ms.is_some())
-    },
+/// XREAD with MAXCOUNT or MAXSIZE.
+pub(super) static WITH_CAP: NewerForm = NewerForm {
+    level: REDIS_8_10,
+    least_args: 6,
+    is_used: |args| Request::parse(&mut Args::new(args), false).is_ok_and(|it| it.cap.is_set()),
 };
+
+/// XREADGROUP with MAXCOUNT or MAXSIZE, and with CLAIM.
+pub(super) static WITH_CAP_OR_CLAIM: [NewerForm; 2] = [
+    NewerForm {
+        level: REDIS_8_10,
+        least_args: 9,
+        is_used: |args| Request::parse(&mut Args::new(args), true).is_ok_and(|it| it.cap.is_set()),
+    },
+    NewerForm {
+        level: REDIS_8,
+        least_args: 9,
+        is_used: |args| {
+            Request::parse(&mut Args::new(args), true).is_ok_and(|it| it.claim_ms.is_some())
+        },
+    },
+];
 
 fn only_of_group(option: &str, in_group: bool) -> CommandResult {
     if in_group {
@@ -126,12 +151,18 @@ fn only_of_group(option: &str, in_group: bool) -> CommandResult {
     )))
 }
 
-/// Begins the reply for one stream.
-pub(super) fn write_key(key: &[u8], out: &mut Writer<'_>) {
+/// Begins the reply for one stream. Writes nothing and returns false if no entry would fit after the key.
+pub(super) fn write_key(key: &[u8], meter: &ReplyMeter, out: &mut Writer<'_>) -> bool {
+    let start = out.mark();
     if out.protocol() == resp::Protocol::Resp2 {
         out.array(2);
     }
     out.bulk(key);
+    let fits = !meter.is_full(out);
+    if !fits {
+        out.truncate(start);
+    }
+    fits
 }
 
 /// Ends the reply for all streams.
@@ -235,7 +266,7 @@ fn has_news(ctx: &ReadContext<'_>, _: Keys, args: &[&[u8]]) -> storage::Result<R
     Ok(Ready::Nothing)
 }
 
-/// XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]
+/// XREAD [COUNT count] [MAXCOUNT count] [MAXSIZE bytes] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]
 pub(super) fn xread(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -261,6 +292,7 @@ pub(super) fn xread(
         });
     }
     let (start, mut streams) = (out.mark(), 0);
+    let mut meter = request.cap.meter(start);
     for (key, after) in request.keys.iter().zip(after) {
         let object = ctx.view.peek(key)?;
         let Some(object) = &object else {
@@ -276,8 +308,18 @@ pub(super) fn xread(
                 return Ok(());
             }
             Budget::of(&ctx.view).check_reply(out, start)?;
-            write_key(key, out);
-            write_entries(entries().take(request.count), out);
+            if !write_key(key, &meter, out) {
+                break;
+            }
+            let (first_entry, mut count) = (out.mark(), 0);
+            for entry in entries().take(request.count) {
+                if !meter.admits_entry(out) {
+                    break;
+                }
+                write_entry(entry, out);
+                count += 1;
+            }
+            out.array_since(first_entry, count);
             streams += 1;
         }
     }
@@ -285,7 +327,8 @@ pub(super) fn xread(
     Ok(())
 }
 
-/// XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]
+/// XREADGROUP GROUP group consumer [COUNT count] [MAXCOUNT count] [MAXSIZE bytes] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK]
+/// STREAMS key [key ...] id [id ...]
 pub(super) fn xreadgroup(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
@@ -313,6 +356,7 @@ pub(super) fn xreadgroup(
     limits::check_repeated_keys(Budget::of_txn(ctx.txn), request.keys)?;
     limits::check_name(ctx, request.keys, consumer, request.count)?;
     let (start, mut streams) = (out.mark(), 0);
+    let mut meter = request.cap.meter(start);
     let steps = match ctx.txn.dataset().has_speculations() {
         true => each_stream(args.all()),
         false => Vec::new(),
@@ -336,9 +380,9 @@ pub(super) fn xreadgroup(
             room_bytes: ctx.txn.room_bytes(),
             now_ms: ctx.txn.delivery_ms(),
         };
-        let (answered, is_new) = ctx
-            .txn
-            .edit_groups(key, |stream, edit| delivery.run(wanted, stream, edit, out))?;
+        let (answered, is_new) = ctx.txn.edit_groups(key, |stream, edit| {
+            delivery.run(wanted, stream, edit, &mut meter, out)
+        })?;
         if is_new {
             ctx.txn.notify("xgroup-createconsumer", key);
         }
@@ -351,9 +395,11 @@ pub(super) fn xreadgroup(
     Ok(())
 }
 
-/// The steps of an XREADGROUP of several streams: one for each.
+/// The steps of an XREADGROUP of several streams: one for each. None with a [`ReplyCap`], which makes each depend on those before it.
 pub(super) fn each_stream<'a>(args: &[&'a [u8]]) -> Vec<Vec<&'a [u8]>> {
-    let streams = Request::parse(&mut Args::new(args), true).map_or(0, |it| it.keys.len());
+    let request = Request::parse(&mut Args::new(args), true).ok();
+    let request = request.filter(|it| !it.cap.is_set());
+    let streams = request.map_or(0, |it| it.keys.len());
     if streams < 2 {
         return Vec::new();
     }

@@ -9,6 +9,7 @@ use base::session::{Session, Window};
 use bytes::{Bytes, BytesMut};
 use commands::budget::{self, Budget};
 use commands::error::CommandResult;
+use commands::hash::import::Fieldsets;
 use commands::spec::{Flags, Group};
 use commands::traits::Time;
 use state_machine::{Call, Reach, framing};
@@ -73,6 +74,10 @@ pub(super) struct BatchBuilder {
     renames: Option<(Bytes, Level)>,
     /// A command may change a search index, which its Region allows only some users.
     may_redefine_index: bool,
+    /// The fieldsets that the next command sees.
+    fieldsets: Fieldsets,
+    /// `command-max-memory`. It is looked up only if there are fieldsets.
+    max_bytes: usize,
 }
 
 impl BatchBuilder {
@@ -86,9 +91,9 @@ impl BatchBuilder {
         builder.finish(session)
     }
 
-    /// A builder for up to `commands` commands, with this node's current state.
-    pub(super) fn on(shared: &Shared, commands: usize) -> Self {
-        Self {
+    /// A builder for up to `commands` commands, with the current state of this node and of the session.
+    pub(super) fn on(shared: &Shared, session: &Session, commands: usize) -> Self {
+        let mut builder = Self {
             may_be_cold: shared.regions.any(Region::may_be_cold),
             is_sharded: shared.regions.is_sharded(),
             lacks_replicas: good_replicas::are_too_few(shared),
@@ -97,11 +102,41 @@ impl BatchBuilder {
             expected: commands,
             renames: (shared.registry.renames()).for_request(|| shared.regions.root().level()),
             ..Self::default()
+        };
+        if session.fieldsets.memory_bytes() > 0 {
+            *builder.fieldsets_mut(shared) = session.fieldsets.clone();
         }
+        builder
+    }
+
+    /// The fieldsets for the commands that are added from now on.
+    #[cold]
+    pub(super) fn fieldsets_mut(&mut self, shared: &Shared) -> &mut Fieldsets {
+        self.max_bytes = shared.store.config.load().command_max_bytes();
+        &mut self.fieldsets
     }
 
     /// Adds a command.
+    #[inline]
     pub(super) fn push(&mut self, call: Call<'_>) {
+        match call.command.traits.names_fieldset {
+            true => self.push_with_fieldset(call),
+            false => self.push_resolved(call),
+        }
+    }
+
+    #[cold]
+    fn push_with_fieldset(&mut self, call: Call<'_>) {
+        // Each short command of a transaction may repeat a large fieldset. Stop copying once `check_size` is sure to refuse the batch.
+        let fieldsets = match self.framed.len() > self.max_bytes.max(MAX_BATCH_BYTES) {
+            true => Fieldsets::default(),
+            false => self.fieldsets.clone(),
+        };
+        let args = &fieldsets.resolve(call.args);
+        self.push_resolved(Call { args, ..call });
+    }
+
+    fn push_resolved(&mut self, call: Call<'_>) {
         let Call { command, args, .. } = call;
         if self.properties.commands == 0 {
             let bytes = self.expected * framing::size_bytes(args);

@@ -312,6 +312,14 @@ fn quote(text: &[u8], limit: usize) -> &[u8] {
 
 /// The refusal of a command that does not exist.
 pub fn unknown_command(args: &[&[u8]]) -> CommandError {
+    if args
+        .first()
+        .is_some_and(|name| name.eq_ignore_ascii_case(b"backup"))
+    {
+        return CommandError::of_text(
+            "ERR unknown command 'BACKUP'. Use RAFT.BACKUP, which backs up the whole cluster",
+        );
+    }
     let mut beginning = Vec::new();
     for arg in args.iter().skip(1) {
         if beginning.len() >= MAX_QUOTED {

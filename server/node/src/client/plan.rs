@@ -4,17 +4,19 @@
 //! atomically ([`state_machine::transaction`]), or read under one lock if no command writes. [`crate::route::watch`] explains WATCH.
 
 use base::session::{MultiQueue, Session};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use commands::args::Args;
 use commands::error::CommandError;
 use commands::key::db_index;
 use commands::spec::Flags;
+use resp::Writer;
 use state_machine::Call;
 use storage::ids::DbIndex;
 use storage::level::{PUBLISHING_TRANSACTIONS, TRANSACTIONS};
 use storage::proto::command::{Published, Selected, Transaction};
 
 use super::builder::BatchBuilder;
+use super::commands::fieldsets;
 use crate::region::Region;
 use crate::region::batch::CommandBatch;
 use crate::route::Regions;
@@ -32,7 +34,7 @@ pub(super) fn plan(
     follow: impl FnOnce(&mut BatchBuilder) -> Vec<u32>,
 ) -> Option<CommandBatch> {
     let mut transaction = Transaction::default();
-    let mut builder = BatchBuilder::on(shared, queue.len());
+    let mut builder = BatchBuilder::on(shared, session, queue.len());
     let mut commands = 0;
     for queued in queue.iter().filter(|queued| queued.denial.is_none()) {
         let entry = &shared.registry.entries()[queued.id];
@@ -42,6 +44,13 @@ pub(super) fn plan(
         } else if let Some(db) = selects(shared, entry, &queued.args) {
             let db = db.get().into();
             transaction.selected.push(Selected { from: commands, db });
+        } else if let Some(command) = fieldsets::of_row(entry.spec.name) {
+            // It runs after the data commands, and gets its reply then. Those behind it in the queue must see its result already.
+            let mut reply = BytesMut::new();
+            let out = &mut Writer::new(&mut reply, session.protocol);
+            let _ = builder
+                .fieldsets_mut(shared)
+                .run(command, &queued.args, out);
         } else if entry.publishes() && session.publishes_in_entry {
             transaction.published.push(Published {
                 before: commands,

@@ -389,7 +389,7 @@ impl<'c> PipelineRunner<'c> {
     /// Hands a command that has met an obstacle to the slow path, as a batch of its own. Returns the next position.
     pub(super) async fn run_alone(&mut self, at: usize, command: &Passed<'c, 'c>) -> usize {
         let regions = &self.shared.regions;
-        let mut builder = BatchBuilder::on(self.shared, 1);
+        let mut builder = BatchBuilder::on(self.shared, self.session, 1);
         builder.push(command.call());
         let batch = builder.finish(self.session);
         let ran = if batch.reads_only() {
@@ -413,7 +413,7 @@ impl<'c> PipelineRunner<'c> {
         ids: &mut SmallVec<[usize; WARM_KEYS]>,
     ) -> (BatchBuilder, bool) {
         let shared = self.shared;
-        let mut builder = BatchBuilder::on(shared, self.pipeline.len() - from);
+        let mut builder = BatchBuilder::on(shared, self.session, self.pipeline.len() - from);
         // SCRIPT and FUNCTION can change which code the later scripts name.
         let mut names_change = false;
         let mut long = LongFinder::new(&shared.regions, self.pipeline.len() - from);

@@ -138,7 +138,7 @@ pub struct Registry {
 pub struct NameTaken;
 
 impl Registry {
-    /// Registers all data and transaction commands, and the rows of these tables. A row of `admin` may be a subcommand of another kind of
+    /// Registers all data and transaction commands, and the rows of these tables. Such a row may be a subcommand of another kind of
     /// command. Panics if two commands have the same name.
     pub fn new(session: &[&'static [SessionCommand]], admin: &[&'static [AdminCommand]]) -> Self {
         let mut registry = Self {
@@ -147,14 +147,28 @@ impl Registry {
             renamed: Vec::new(),
             renames: Renames::default(),
         };
+        let (session, admin) = (
+            session.iter().copied().flatten(),
+            admin.iter().copied().flatten(),
+        );
+        let is_subcommand = |spec: &Spec| spec.name.contains('|');
+        let subcommands: Vec<_> = (session
+            .clone()
+            .map(|row| (&row.spec, CommandHandler::Session(row))))
+        .chain(
+            admin
+                .clone()
+                .map(|row| (&row.spec, CommandHandler::Admin(row))),
+        )
+        .filter(|(spec, _)| is_subcommand(spec))
+        .collect();
         for row in commands::rows() {
-            registry.add(row, CommandHandler::Data, admin);
+            registry.add(row, CommandHandler::Data, &subcommands);
         }
-        for row in session.iter().copied().flatten() {
-            registry.add(row, CommandHandler::Session, admin);
+        for row in session.filter(|row| !is_subcommand(&row.spec)) {
+            registry.add(row, CommandHandler::Session, &subcommands);
         }
-        let admin = admin.iter().copied().flatten();
-        for row in admin.filter(|row| !row.spec.name.contains('|')) {
+        for row in admin.filter(|row| !is_subcommand(&row.spec)) {
             registry.add(row, CommandHandler::Admin, &[]);
         }
         for row in TRANSACTION_COMMANDS {
@@ -164,22 +178,22 @@ impl Registry {
         registry
     }
 
-    /// Adds a command, then its own subcommands, then the rows of `admin` that are subcommands of it.
+    /// Adds a command, then its own subcommands, then those of `others` that are subcommands of it.
     fn add<H>(
         &mut self,
         row: &'static Command<H>,
         runs: impl Fn(&'static Command<H>) -> CommandHandler,
-        admin: &[&'static [AdminCommand]],
+        others: &[(&'static Spec, CommandHandler)],
     ) {
         let id = self.entries.len();
         self.push(&row.spec, runs(row));
         for sub in row.subcommands {
             self.push(&sub.spec, runs(sub));
         }
-        for sub in admin.iter().copied().flatten() {
-            let names = sub.spec.name.split_once('|');
+        for &(spec, runs) in others {
+            let names = spec.name.split_once('|');
             if names.is_some_and(|(container, _)| container == row.spec.name) {
-                self.push(&sub.spec, CommandHandler::Admin(sub));
+                self.push(spec, runs);
             }
         }
         self.entries[id].subcommands = id + 1..self.entries.len();

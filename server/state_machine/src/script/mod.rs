@@ -24,6 +24,7 @@ use bytes::{Bytes, BytesMut};
 use commands::args::{Args, is_one_of};
 use commands::databases::DbUse;
 use commands::error::{CommandError, CommandResult};
+use commands::hash::import::{FieldsetCommand, Fieldsets};
 use commands::key::db_index;
 use commands::script::{self, Compiled, NamedBy};
 use commands::spec::{Flags, Group, Spec};
@@ -34,7 +35,9 @@ use keyspace::skew::ClockSkew;
 use lua::{Ending, Host, LogLevel, Run, Stop};
 use resp::{Protocol, Writer};
 use storage::ids::DbIndex;
-use storage::level::{EXACT_PERMISSIONS, Level, REDIS_8, SAFEGUARDS, SCRIPT_WORK, SCRIPTS};
+use storage::level::{
+    EXACT_PERMISSIONS, Level, REDIS_8, REDIS_8_10, SAFEGUARDS, SCRIPT_WORK, SCRIPTS,
+};
 use storage::proto::command::Lack;
 use storage::random;
 
@@ -141,16 +144,33 @@ enum ConnectionCommands {
     Publish(Space),
     Wait,
     WaitAof,
+    Fieldset(FieldsetCommand),
 }
 
 impl ConnectionCommands {
+    /// The command that these arguments name, and its arity.
+    fn find(args: &[&[u8]]) -> Option<(Self, i32)> {
+        let (name, rest) = args.split_first()?;
+        if name.eq_ignore_ascii_case(b"himport") {
+            let command = FieldsetCommand::named(rest.first()?)?;
+            return Some((Self::Fieldset(command), command.arity()));
+        }
+        let row = OWN
+            .iter()
+            .find(|(own, _, _)| name.eq_ignore_ascii_case(own.as_bytes()));
+        row.map(|&(_, arity, own)| (own, arity))
+    }
+
     fn name(self) -> &'static str {
+        if let Self::Fieldset(command) = self {
+            return command.name();
+        }
         let row = OWN.iter().find(|(_, _, own)| *own == self);
         row.map_or("", |(name, _, _)| name)
     }
 }
 
-/// The names and arities of those commands.
+/// The names and arities of those commands that are no subcommands.
 const OWN: [(&str, i32, ConnectionCommands); 8] = [
     ("select", 2, ConnectionCommands::Select),
     ("ping", -1, ConnectionCommands::Ping),
@@ -189,6 +209,8 @@ struct RunContext {
     published: Option<Vec<RegionEvent>>,
     /// The cost of its last command.
     fuel_of_command: u64,
+    /// Each run has its own, and does not see those of its client.
+    fieldsets: Fieldsets,
 }
 
 impl RunContext {
@@ -207,11 +229,17 @@ impl RunContext {
         self.out_of_scope = None;
         let asked = self.ask(args);
         if self.level >= SCRIPT_WORK && !matches!(asked, Ok(ScriptCall::Data(_))) {
-            let publishes = matches!(asked, Ok(ScriptCall::Own(ConnectionCommands::Publish(_))));
-            self.fuel_of_command = cost::of_arguments(args, publishes);
+            use ConnectionCommands::{Fieldset, Publish};
+            let copies = matches!(asked, Ok(ScriptCall::Own(Publish(_) | Fieldset(_))));
+            self.fuel_of_command = cost::of_arguments(args, copies);
         }
         let name = match asked {
-            Ok(ScriptCall::Data(call)) => {
+            Ok(ScriptCall::Data(mut call)) => {
+                let resolved;
+                if call.command.traits.names_fieldset {
+                    resolved = self.fieldsets.resolve(args);
+                    call.args = &resolved;
+                }
                 let (ran, fuel) = run(self.db, call, &mut out)?;
                 self.fuel_of_command = fuel;
                 if ran != Ran::Answered {
@@ -243,22 +271,19 @@ impl RunContext {
 
     fn ask<'a>(&mut self, args: &'a [&'a [u8]]) -> CommandResult<ScriptCall<'a>> {
         let name = args.first().copied().unwrap_or_default();
-        let own = OWN
-            .iter()
-            .find(|(own, _, _)| name.eq_ignore_ascii_case(own.as_bytes()));
         let arity = |arity: i32| {
             let wanted = arity.unsigned_abs() as usize;
             args.len() == wanted || (arity < 0 && args.len() > wanted)
         };
         let wrong_number =
             CommandError::reply("ERR Wrong number of args calling Redis command from script");
-        let own = own.filter(|(_, _, own)| self.may_use(*own));
-        if let Some((_, wanted, own)) = own {
+        let own = ConnectionCommands::find(args).filter(|(own, _)| self.may_use(*own));
+        if let Some((own, wanted)) = own {
             let publishes = matches!(own, ConnectionCommands::Publish(_));
-            return match arity(*wanted) {
+            return match arity(wanted) {
                 true if publishes && self.rights.reads_only => Err(CommandError::reply(WRITES)),
                 true if publishes && self.has_diverged => Err(CommandError::reply(DIVERGED)),
-                true => self.permit(args).map(|()| ScriptCall::Own(*own)),
+                true => self.permit(args).map(|()| ScriptCall::Own(own)),
                 false => Err(wrong_number),
             };
         }
@@ -331,6 +356,7 @@ impl RunContext {
             | ConnectionCommands::Time
             | ConnectionCommands::Publish(_) => true,
             ConnectionCommands::Wait | ConnectionCommands::WaitAof => self.level >= REDIS_8,
+            ConnectionCommands::Fieldset(_) => self.level >= REDIS_8_10,
         }
     }
 
@@ -399,6 +425,7 @@ impl RunContext {
                 out.integer(0);
                 out.integer(0);
             }
+            ConnectionCommands::Fieldset(command) => self.fieldsets.run(command, args, out)?,
         }
         Ok(())
     }
@@ -546,6 +573,7 @@ pub(crate) fn read(
             level: view.dataset().level(),
             published: None,
             fuel_of_command: 0,
+            fieldsets: Fieldsets::default(),
         },
         view,
         seed,
@@ -757,6 +785,7 @@ pub(crate) fn apply(
             level: txn.level(),
             published: Some(Vec::new()),
             fuel_of_command: 0,
+            fieldsets: Fieldsets::default(),
         },
         txn,
         args,

@@ -57,6 +57,7 @@ pub(super) fn find(queue: &mut WaitQueue, request: &Request) -> FollowingPops {
             .skip(brings.map_or(0, |_| keys.saturating_sub(1)))
         {
             // Unless the count is known, the key may be in any database: MOVE writes it to another one.
+            let first = after.pops.len();
             for line in queue.lines_of_blocked_clients(key, count.map(|_| request.db)) {
                 let most = count.unwrap_or(if is_last_unit { 1 } else { 1 + spare });
                 let mut sent = 0;
@@ -73,6 +74,8 @@ pub(super) fn find(queue: &mut WaitQueue, request: &Request) -> FollowingPops {
                 }
                 after.may_serve_others |= count.is_none() || bytes >= MOST_BYTES;
             }
+            // Clients with different wait conditions may compete for the same elements.
+            after.pops[first..].sort_by_key(|pop| pop.turn);
         }
     }
     after
@@ -82,6 +85,7 @@ pub(super) fn find(queue: &mut WaitQueue, request: &Request) -> FollowingPops {
 fn after_release(queue: &mut WaitQueue, changes: &ChangeSet) -> FollowingPops {
     let (mut after, mut bytes) = (FollowingPops::default(), 0);
     for moved in changes.keys.iter().filter(|it| it.payload.is_some()) {
+        let first = after.pops.len();
         for line in queue.lines_of_blocked_clients(&moved.key, Some(moved.db)) {
             if bytes < MOST_BYTES
                 && let Some(pop) = queue.send_first(&line)
@@ -90,6 +94,7 @@ fn after_release(queue: &mut WaitQueue, changes: &ChangeSet) -> FollowingPops {
                 after.pops.push(pop);
             }
         }
+        after.pops[first..].sort_by_key(|pop| pop.turn);
     }
     after
 }

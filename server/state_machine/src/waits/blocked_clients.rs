@@ -19,8 +19,17 @@ use crate::request::framing;
 use crate::waits::{self, WaitCondition};
 use crate::{Call, Execution, database};
 
-/// The blocked clients on one key, by database and wait condition: their positions in [`EntryWaiters::blocked_clients`], in order.
-type StandbyLines = BTreeMap<(u32, Want), VecDeque<usize>>;
+/// The blocked clients on one key, by database and wait condition, in order. All clients that wait for a list share a line.
+type StandbyLines = BTreeMap<(u32, Want), VecDeque<Standby>>;
+
+/// A blocked client in a line.
+#[derive(Clone, Copy)]
+struct Standby {
+    /// Its position in [`EntryWaiters::blocked_clients`].
+    at: usize,
+    /// It needs several elements. If there are too few, the clients behind it may still be served.
+    may_be_overtaken: bool,
+}
 
 /// The blocked clients that follow a request in its entry.
 #[derive(Default)]
@@ -48,9 +57,15 @@ impl EntryWaiters {
             else {
                 continue;
             };
+            let may_be_overtaken = matches!(want, Want::ListOf(_));
+            let want = if may_be_overtaken { Want::List } else { want };
             for key in keys {
                 let lines = standby.keys.entry(key).or_default();
-                lines.entry((db, want.clone())).or_default().push_back(at);
+                let line = lines.entry((db, want.clone())).or_default();
+                line.push_back(Standby {
+                    at,
+                    may_be_overtaken,
+                });
             }
         }
         standby
@@ -97,10 +112,15 @@ impl Execution<'_, '_> {
             let lines = self.standby.keys.get_mut(&key).map(std::mem::take);
             let mut lines = lines.unwrap_or_default();
             for line in lines.values_mut() {
-                while let Some(&first) = line.front()
-                    && self.serve_early(first)?
-                {
-                    line.pop_front();
+                let mut next = 0;
+                while let Some(&client) = line.get(next) {
+                    if self.serve_early(client.at)? {
+                        line.remove(next);
+                    } else if client.may_be_overtaken {
+                        next += 1;
+                    } else {
+                        break;
+                    }
                 }
             }
             self.standby.keys.insert(key, lines);

@@ -62,6 +62,14 @@ const LONG_REQUESTS: &[Case] = &[
         Works("SADD s <320000|% >"),
     ],
     &[Works("HSET h f <13000000|x>")],
+    &[
+        Works("HIMPORT PREPARE wide <1000000|x>; HIMPORT SET h wide v"),
+        Fails("MULTI; <10000|HIMPORT SET h% wide v;> EXEC", "EXECABORT"),
+    ],
+    &[
+        Works("<30|RPUSH l <1000000|x>;> LMOVEM l m LEFT LEFT COUNT 3 BULK"),
+        Refused("LMOVEM l m LEFT LEFT COUNT 30 BULK; BLMOVEM l m LEFT LEFT 0 EXACTLY 27 OBO"),
+    ],
 ];
 
 #[test]
@@ -79,6 +87,7 @@ const REPEATED_ELEMENTS: &[Case] = &[
         Refused(
             "SUNION <100000|s >; SINTER <100000|s >; SDIFF <100000|s >; SINTERCARD 100000 <100000|s >",
         ),
+        Refused("SUNIONCARD 100000 <100000|s >; SDIFFCARD 100000 <100000|s >"),
         Refused("SUNIONSTORE d <1000|s >; SINTERSTORE d <1000|s >; SDIFFSTORE d <1000|s >"),
         Refused(
             "ZUNION 1000 <1000|z >; ZINTER 1000 <1000|z >; ZDIFF 1000 <1000|z >; ZINTERCARD 1000 <1000|z >",

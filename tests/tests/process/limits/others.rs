@@ -35,5 +35,5 @@ pub(super) const REASONS: &[(&str, &str)] = &[
         "hgetdel blmove blpop brpop brpoplpush lmove lrem ltrim rpoplpush bzpopmax bzpopmin xgroup|delconsumer xgroup|destroy xtrim",
     ),
     ("it compiles or runs a script as EVAL does", "evalsha evalsha_ro"),
-    ("its reply is fixed", "xgroup|help xinfo|help memory|help object|help function|help script|help"),
+    ("its reply is fixed", "himport|help xgroup|help xinfo|help memory|help object|help function|help script|help"),
 ];

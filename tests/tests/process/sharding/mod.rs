@@ -1,6 +1,7 @@
 //! Sharded clusters of real processes.
 
 mod backups;
+mod bulk_commands;
 mod clients;
 mod listeners;
 mod masters;

@@ -30,7 +30,7 @@ fn sum_of(cluster: &Cluster, field: &str) -> u64 {
     cluster.nodes.iter().map(count).sum()
 }
 
-fn block(node: &Server, line: &str) -> Client {
+pub(super) fn block(node: &Server, line: &str) -> Client {
     let (mut worker, mut observer) = (node.client(), node.client());
     let mut blocked = || {
         observer

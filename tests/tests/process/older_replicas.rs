@@ -1,0 +1,64 @@
+//! Redis replicas get the commands of Redis 8.10 as older commands, with the same result.
+
+use tests::process::{Client, Server, until};
+
+fn say(client: &mut Client, command: &str) -> Vec<String> {
+    client.lines(&Vec::from_iter(command.split(' ')))
+}
+
+#[test]
+fn a_replica_reaches_the_same_data_without_the_new_commands() {
+    let [(primary, _primary_dir), (replica, _replica_dir)] =
+        [(); 2].map(|()| Server::start_temporary(&[]));
+    let (client, copy) = (&mut primary.client(), &mut replica.client());
+    say(copy, &format!("REPLICAOF 127.0.0.1 {}", primary.port()));
+    until("the link is up", || {
+        (copy.info("replication", "master_link_status") == "up").then_some(())
+    });
+    let mut writes = Vec::from(
+        [
+            "RPUSH l 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20",
+            "EXPIRE l 10000",
+            "HSET h old 1",
+            "HIMPORT PREPARE set b a",
+            "HIMPORT SET h set 1 2",
+            "XGROUP CREATE s g 0 MKSTREAM",
+            "XGROUP CREATE t g 0 MKSTREAM",
+            "XADD s 1-1 f v",
+            "XADD s 2-1 f v",
+            "XADD t 1-1 f v",
+            "XADD t 2-1 f v",
+            "XREADGROUP GROUP g ann MAXSIZE 1 STREAMS s t > >",
+            "XREADGROUP GROUP g bob MAXCOUNT 2 STREAMS s t > >",
+            "XREADGROUP GROUP g bob MAXCOUNT 1 NOACK STREAMS s t > >",
+        ]
+        .map(String::from),
+    );
+    for ends in ["LEFT LEFT", "LEFT RIGHT", "RIGHT LEFT", "RIGHT RIGHT"] {
+        for order in ["OBO", "BULK"] {
+            writes.push(format!("BLMOVEM l other {ends} 0 EXACTLY 2 {order}"));
+            writes
+                .extend([1, 3, 99].map(|count| format!("LMOVEM l l {ends} COUNT {count} {order}")));
+        }
+    }
+    for write in writes {
+        say(client, &write);
+        let written = say(client, "INCR writes");
+        until(&write, || {
+            (say(copy, "GET writes") == written).then_some(())
+        });
+        for read in [
+            "LRANGE l 0 -1",
+            "LRANGE other 0 -1",
+            "PEXPIRETIME l",
+            "HGETALL h",
+            "XPENDING s g",
+            "XPENDING t g",
+            "XINFO GROUPS s",
+            "XINFO GROUPS t",
+        ] {
+            assert_eq!(say(copy, read), say(client, read), "{read} after {write}");
+        }
+    }
+    assert_eq!(say(copy, "LLEN other"), ["16"]);
+}
