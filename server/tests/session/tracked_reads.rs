@@ -92,6 +92,7 @@ const READS: &[(&str, &[&str])] = &[
     ),
     ("FT.SUGADD k a 1", &["FT.SUGGET k a", "FT.SUGLEN k"]),
     ("TS.INCRBY k 1", &["TS.GET k", "TS.INFO k", "TS.RANGE k - +", "TS.REVRANGE k - +"]),
+    ("TS.INCRBY k 1", &["TS.NRANGE 2 k k - +", "TS.NREVRANGE 1 k - +", "TS.READ k -", "TS.READ k + BLOCK 1 1"]),
     ("FT._CREATEIFNX i SCHEMA a TAG\nHSET k a 1", &["FT.GET i k", "FT.MGET i none k"]),
 ];
 

@@ -69,6 +69,7 @@ mod secrets;
 mod self_repair;
 mod sentinel;
 mod series_defaults;
+mod series_readers;
 mod settings;
 mod sharding;
 mod source_check;
