@@ -6,6 +6,7 @@ mod array;
 mod backlogs;
 mod bloom;
 mod cluster;
+mod compact_hashes;
 mod dumps;
 mod entries;
 mod facts;

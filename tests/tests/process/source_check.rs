@@ -405,9 +405,10 @@ fn a_newer_format_is_a_warning_and_a_foreign_one_an_obstacle() {
     let (server, _dir) = start(&[]);
     for (version, finding) in [
         (
-            15_u16,
+            17_u16,
             "warning version: Redis 8.8.0 has a newer data format",
         ),
+        (15, "ok version: Redis 8.8.0"),
         (1000, "OBSTACLE version: Redis 8.8.0 has a data format"),
     ] {
         let version = version.to_le_bytes();
@@ -419,6 +420,129 @@ fn a_newer_format_is_a_warning_and_a_foreign_one_an_obstacle() {
         let source = Imitation::start(vec![("FUNCTION DUMP", bulk(payload))]);
         assert_has(&check(&server, source.port, "0"), &[finding]);
     }
+}
+
+/// The report about a source whose INFO begins with `info`, and whose clients have sent the commands `used`.
+fn check_newer(
+    server: &Server,
+    info: &str,
+    used: &str,
+    replies: Vec<(&'static str, Vec<u8>)>,
+) -> String {
+    let statistics = used
+        .split_whitespace()
+        .map(|name| format!("cmdstat_{name}:calls=2,failed_calls=0\r\n"));
+    let about = vec![
+        (
+            "INFO commandstats",
+            bulk(format!(
+                "# Commandstats\r\n{}",
+                String::from_iter(statistics)
+            )),
+        ),
+        (
+            "INFO",
+            bulk(format!("{}\r\n{INFO}", info.replace(' ', "\r\n"))),
+        ),
+    ];
+    check(
+        server,
+        Imitation::start([replies, about].concat()).port,
+        "0",
+    )
+}
+
+#[test]
+fn features_of_redis_8_12_are_named() {
+    let (server, _dir) = start(&[]);
+    let report = |info: &str, used, replies| {
+        check_newer(
+            &server,
+            &format!("redis_version:8.12.0 {info}"),
+            used,
+            replies,
+        )
+    };
+    let (none, expiring) = ("blessed_keys:0", "blessed_keys:0 db0:keys=1,subexpiry=1");
+    assert_has(
+        &report(none, "bless|clear", vec![]),
+        &["ok features: found none"],
+    );
+    let roaring = vec![
+        ("CONFIG GET bitmap", words("name yes")),
+        ("TYPE", line("+bitmap")),
+    ];
+    assert_has(
+        &report(
+            "blessed_keys:3 hash_template_keys:7",
+            "saddex bitroarop",
+            roaring,
+        ),
+        &[
+            "OBSTACLE features: compressed bitmaps of Redis 8.12: keys in the sample (1), BITROAROP (2), bitmap-default-roaring yes",
+            "OBSTACLE features: (BLESS) of Redis 8.12: keys (3)",
+            "OBSTACLE features: expiring set members of Redis 8.12: SADDEX (2)",
+            "warning features: compact hashes become ordinary hashes here: 7",
+            "- features (OBSTACLE): SPERSIST",
+        ],
+    );
+    for (encoding, finding) in [
+        (
+            bulk("listpackex"),
+            "OBSTACLE features: expiring set members of Redis 8.12: keys in the sample (1)",
+        ),
+        (
+            bulk("hashtable"),
+            "unchecked features: whether large sets are among them",
+        ),
+        (
+            line("-NOPERM no"),
+            "unchecked features: whether large sets are among them",
+        ),
+    ] {
+        let replies = vec![("TYPE", line("+set")), ("OBJECT ENCODING", encoding)];
+        assert_has(
+            &report(expiring, "", replies),
+            &[finding, "ok types: set (1)"],
+        );
+    }
+    let hidden = report("blessed_keys:3", "", vec![("CONFIG", line("-NOPERM no"))]);
+    assert_has(
+        &hidden,
+        &[
+            "OBSTACLE features: (BLESS)",
+            "unchecked features: CONFIG GET",
+        ],
+    );
+    // Before Redis 8.12, only hashes have expiring elements.
+    let older = check_newer(
+        &server,
+        "redis_version:8.10.1 db0:keys=1,subexpiry=1",
+        "",
+        vec![],
+    );
+    assert_has(&older, &["ok features: found none"]);
+}
+
+#[test]
+fn features_of_valkey_9_2_are_named() {
+    let (server, _dir) = start(&[]);
+    let replies = vec![
+        ("TYPE", line("+pathhash")),
+        ("ACL ROLES", words("s3cret other")),
+    ];
+    assert_has(
+        &check_newer(
+            &server,
+            "redis_version:7.2.4 valkey_version:9.2.0",
+            "phset",
+            replies,
+        ),
+        &[
+            "OBSTACLE features: path hashes of Valkey 9.2: keys in the sample (1), PHSET (2)",
+            "warning features: ACL roles of Valkey 9.2: 2",
+        ],
+    );
 }
 
 #[test]

@@ -115,7 +115,7 @@ fn decode(txn: &mut Txn<'_>, payload: &[u8]) -> CommandResult<rdb::Value> {
     if !budget.is_limited() {
         return restore(txn.level());
     }
-    let size = rdb::size(payload, budget.bytes());
+    let size = rdb::size_at(payload, budget.bytes(), txn.level());
     let group = match size.kind {
         Some(Kind::Set) => Group::Set,
         Some(Kind::ZSet) => Group::SortedSet,

@@ -4,5 +4,6 @@ pub mod backup;
 pub mod dump_file;
 pub mod import;
 mod offline;
+mod propagated;
 pub mod recovered_region;
 pub mod replicaof;

@@ -4,12 +4,18 @@
 //! before it. Payloads written here are read by redis-server from 7.0 on, and equal to its own byte for byte where the
 //! representation is the same. Whole files are in [`mod@file`].
 
+mod backlen;
+mod compact;
 pub mod file;
+mod newer;
 mod payload;
 mod value;
 
+#[cfg(test)]
+mod newer_tests;
+
 use crc::{CRC_64_REDIS, Crc, Table};
-use storage::level::{self, FUTURE_PAYLOADS, Level, NEWER_PAYLOADS, REDIS_8};
+use storage::level::{self, FUTURE_PAYLOADS, Level, NEWER_PAYLOADS, REDIS_8, REDIS_8_10};
 
 use crate::dataset::Object;
 use crate::types::codec::module::ModuleReader;
@@ -18,7 +24,8 @@ use crate::types::stream::{self, StreamRef};
 use crate::types::{Kind, ModuleType, read_valkey_hash};
 
 pub use crate::types::codec::{Dialect, ExpiringField};
-pub use file::size::{Size, size};
+pub use file::size::{Size, size, size_at};
+pub use newer::NewerFeature;
 pub use payload::{dump_as, dump_to, encoded_bytes};
 pub use value::Value;
 
@@ -26,15 +33,17 @@ static CRC64: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 
 /// The newest version that every release reads, that of Redis 7.4 and 8.0.
 const VERSION_MAX: u16 = 12;
-/// The newest version of Redis whose types are all known, that of Redis 8.8.
-const REDIS_VERSION_MAX: u16 = 14;
+/// The newest version of Redis that is read below [`FUTURE_PAYLOADS`], that of Redis 8.8.
+const REDIS_8_8_VERSION: u16 = 14;
+/// The newest version of Redis whose types are all known, that of Redis 8.10.
+const REDIS_VERSION_MAX: u16 = 15;
 /// Newer versions are read up to this one, as far as their types are known: Redis and Valkey give each new encoding a new type.
 const FUTURE_VERSION_MAX: u16 = 999;
 
 const FOOTER_BYTES: usize = 10;
 const CHECKSUM_BYTES: usize = 8;
 
-/// Why a payload is refused. The texts are Redis's replies.
+/// Why a payload is refused. The texts are Redis's replies, or begin with them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PayloadError {
     /// The version is not supported, the checksum does not match, or the bytes are not a payload at all.
@@ -43,6 +52,9 @@ pub enum PayloadError {
     /// Version and checksum are right, but the value does not decode.
     #[error("ERR Bad data format")]
     Format,
+    /// The value needs a feature of a newer server.
+    #[error("ERR Bad data format: TinyKV does not support {0}")]
+    Newer(NewerFeature),
     /// It holds something other than libraries of functions.
     #[error("ERR given type is not a function")]
     NoFunction,
@@ -128,6 +140,7 @@ pub fn level_of(payload: &[u8]) -> Level {
     match payload.first() {
         Some(&codec::MODULE) => module_kind_of(payload).map_or(level::MODULES, Kind::level),
         Some(&codec::ARRAY) => Kind::Array.level(),
+        Some(&kind) if compact::has_names(kind) => REDIS_8_10,
         _ => level::FIRST,
     }
 }
@@ -148,15 +161,36 @@ pub fn module_type_of(payload: &[u8]) -> Option<ModuleType> {
 
 /// The value in a payload of RESTORE. All replicas must agree on it, so the versions that are read depend on the level in force.
 pub fn restore(payload: &[u8], level: Level) -> Result<Value, PayloadError> {
-    let (version, mut input) = check(payload, level).ok_or(PayloadError::VersionOrChecksum)?;
-    let &kind = input.split_off_first().ok_or(PayloadError::Format)?;
-    let value = match (version, kind) {
+    let (version, encoded) = check(payload, level).ok_or(PayloadError::VersionOrChecksum)?;
+    let value = decode(version, encoded, level);
+    if value.is_some() || level < REDIS_8_10 {
+        return value.ok_or(PayloadError::Format);
+    }
+    let &kind = encoded.first().ok_or(PayloadError::Format)?;
+    if let Some(feature) = NewerFeature::of_code(version, kind) {
+        return Err(PayloadError::Newer(feature));
+    }
+    let widened = backlen::widen_value(encoded);
+    widened
+        .and_then(|encoded| decode(version, &encoded, level))
+        .ok_or(PayloadError::Format)
+}
+
+/// Decodes the type and the value of a payload.
+fn decode(version: u16, mut input: &[u8], level: Level) -> Option<Value> {
+    let &kind = input.split_off_first()?;
+    match (version, kind) {
         (VALKEY_VERSION.., codec::VALKEY_HASH) => read_valkey_hash(&mut input).map(Value::Hash),
         // Valkey and Redis use the higher numbers for different types.
         _ if version > VALKEY_VERSION && kind > codec::VALKEY_HASH => None,
+        _ if compact::has_names(kind)
+            && compact::VERSIONS.contains(&version)
+            && level >= REDIS_8_10 =>
+        {
+            compact::read(kind, input).map(Value::Hash)
+        }
         _ => Value::read(kind, input, level).filter(|value| !value.is_vacant()),
-    };
-    value.ok_or(PayloadError::Format)
+    }
 }
 
 /// Whether a payload comes from a server that may have types which are not known here.
@@ -169,7 +203,7 @@ fn is_future(version: u16) -> bool {
 }
 
 fn is_known(version: u16, level: Level) -> bool {
-    match is_future(version) {
+    match version > REDIS_8_8_VERSION && version != VALKEY_VERSION {
         true => level >= FUTURE_PAYLOADS && version <= FUTURE_VERSION_MAX,
         false => level >= NEWER_PAYLOADS || version <= VERSION_MAX,
     }

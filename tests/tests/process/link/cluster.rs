@@ -12,7 +12,7 @@ const KEYS: [&str; 2] = ["a", "b"];
 const FENCED: u64 = 1_000_000;
 
 /// Two masters, and a replica of the second. Each master has its key.
-fn source() -> [Primary; 3] {
+pub(super) fn source() -> [Primary; 3] {
     assert_eq!(KEYS.map(|key| slot_of(key.as_bytes()).get()), [15495, 3300]);
     let nodes = [(); 3].map(|()| Primary::start());
     for (node, key) in nodes.iter().zip(KEYS) {
@@ -47,7 +47,7 @@ fn lay_out(nodes: &[Primary; 3], slots: [&str; 3]) {
     }
 }
 
-fn sharded(more: &[&str]) -> (Cluster, Client) {
+pub(super) fn sharded(more: &[&str]) -> (Cluster, Client) {
     let usual = [
         "--sharding",
         "yes",

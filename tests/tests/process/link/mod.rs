@@ -2,6 +2,7 @@
 
 mod cluster;
 mod json;
+mod newer_servers;
 mod primary;
 mod stops;
 mod streams;

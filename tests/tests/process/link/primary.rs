@@ -13,6 +13,10 @@ const STREAM_ID: &str = "0123456789012345678901234567890123456789";
 
 #[derive(Default)]
 pub(super) struct State {
+    /// The first nine bytes of the RDB file. `None`: those of Redis 7.0.
+    pub(super) header: Option<&'static str>,
+    /// The file breaks off after its header, until a replica has announced this version.
+    pub(super) needs_version: Option<&'static str>,
     /// The records of the RDB file.
     pub(super) records: Vec<u8>,
     /// Commands that begin like this get an error.
@@ -71,6 +75,12 @@ impl Primary {
         for command in commands.split("; ") {
             self.state().append(command);
         }
+        self.deliver()
+    }
+
+    /// Like [`Self::write`], for commands that are encoded already.
+    pub(super) fn write_bytes(&self, commands: &[u8]) -> usize {
+        self.state().stream.extend_from_slice(commands);
         self.deliver()
     }
 
@@ -169,6 +179,9 @@ impl State {
                 return Ok([b"*2\r\n".to_vec(), pair.concat()].concat());
             }
             ["CONFIG", "SET", _, value] => self.min_replicas = value.parse().expect("a number"),
+            ["REPLCONF", "version", version] => {
+                drop(self.needs_version.take_if(|it| *it == version))
+            }
             ["CLIENT", verb, ..] => self.is_paused = verb == "PAUSE",
             ["REPLICAOF", _, port] => self.is_fenced = port == "0",
             _ => {}
@@ -176,14 +189,14 @@ impl State {
         Ok(b"+OK\r\n".to_vec())
     }
 
-    fn attach(&mut self, command: &str, socket: &TcpStream) -> io::Result<Vec<u8>> {
+    fn attach(&mut self, command: &str, mut socket: &TcpStream) -> io::Result<Vec<u8>> {
         self.replicas.push(socket.try_clone()?);
         if let Some(next) = command.strip_prefix(&format!("PSYNC {STREAM_ID} ")) {
             let from = next.parse::<usize>().expect("an offset") - 1;
             return Ok([b"+CONTINUE\r\n", &self.stream[from..self.delivered]].concat());
         }
         let offset = self.delivered.to_string();
-        let mut file = b"REDIS0010".to_vec();
+        let mut file = self.header.unwrap_or("REDIS0010").as_bytes().to_vec();
         for (name, value) in [("repl-id", STREAM_ID), ("repl-offset", &offset)] {
             file.extend([vec![0xfa], rdb_string(name), rdb_string(value)].concat());
         }
@@ -193,6 +206,11 @@ impl State {
             "SYNC" => format!("${}\r\n", file.len()),
             _ => format!("+FULLRESYNC {STREAM_ID} {offset}\r\n${}\r\n", file.len()),
         };
+        if self.needs_version.is_some() {
+            socket.write_all(&[head.as_bytes(), &file[..9]].concat())?;
+            socket.shutdown(Shutdown::Both)?;
+            return Ok(Vec::new());
+        }
         Ok([head.into_bytes(), file].concat())
     }
 

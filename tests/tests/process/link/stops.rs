@@ -6,7 +6,7 @@ use super::primary::{Primary, rdb_string};
 use super::{becomes, begin_copy, follow, node, say};
 
 /// Waits for the stop, and answers what INFO says of it.
-fn stop_of(client: &mut Client) -> String {
+pub(super) fn stop_of(client: &mut Client) -> String {
     becomes(client, "INFO replication", "the link is stopped");
     assert_eq!(client.info("replication", "master_link_status"), "down");
     assert_eq!(client.info("replication", "master_failed_commands"), "1");

@@ -5,12 +5,14 @@ use std::sync::mpsc::SyncSender;
 
 use anyhow::{Context, bail};
 use bytes::{Buf, BytesMut};
-use commands::stream::drop_propagated_limit;
+use keyspace::rdb::NewerFeature;
 use resp::{Limits, Request, RequestParser};
 use state_machine::{Call, framing};
 use storage::ids::DB_COUNT;
+use storage::proto::store::JsonModule;
 
 use super::BATCH_BYTES;
+use crate::transfer::propagated;
 
 /// The advice for a command that cannot be executed.
 pub(super) const AS_KEYS: &str =
@@ -29,6 +31,8 @@ pub(super) struct Commands<R> {
     taken: usize,
     /// Where the buffer begins in the file.
     position: u64,
+    /// The module of the server that wrote the file, if its base names the server.
+    module: Option<JsonModule>,
 }
 
 /// What the next read found.
@@ -43,7 +47,7 @@ enum NextInput {
 
 impl<R: Read> Commands<R> {
     /// Reads an input that begins at `position` of its file.
-    pub(super) fn new(input: R, position: u64) -> Self {
+    pub(super) fn new(input: R, position: u64, module: Option<JsonModule>) -> Self {
         Self {
             input,
             parser: RequestParser::new(Limits::default()),
@@ -51,6 +55,7 @@ impl<R: Read> Commands<R> {
             request: Request::new(),
             taken: 0,
             position,
+            module,
         }
     }
 
@@ -62,7 +67,7 @@ impl<R: Read> Commands<R> {
     /// The command that was read last, its name first.
     fn args(&self) -> framing::Arguments<'_> {
         let mut args = self.request.args(&self.buffer);
-        drop_propagated_limit(&mut args);
+        propagated::correct(&mut args, self.module);
         args
     }
 
@@ -213,6 +218,13 @@ fn take(
         }
         return hand_over(batch, batches, db);
     }
+    if let Some(feature) = NewerFeature::of_command(args) {
+        bail!(
+            "the command at byte {at}, {}: {}",
+            args[0].escape_ascii(),
+            feature.explain()
+        );
+    }
     if Call::find(args).is_none() {
         bail!(
             "the command at byte {at}, {}, does not exist here: a module or a newer server has written it. {AS_KEYS}",
@@ -249,7 +261,7 @@ mod tests {
     use super::*;
 
     fn all(text: &[u8]) -> anyhow::Result<Vec<NextInput>> {
-        let mut commands = Commands::new(text, 0);
+        let mut commands = Commands::new(text, 0, None);
         let mut all = Vec::new();
         loop {
             let next = commands.next()?;
@@ -281,7 +293,7 @@ mod tests {
             }
         }
         let (batches, arriving) = std::sync::mpsc::sync_channel(4);
-        let gatherer = Gatherer::new(Commands::new(text.as_slice(), 0), batches);
+        let gatherer = Gatherer::new(Commands::new(text.as_slice(), 0, None), batches);
         let end = gatherer.run(true).expect("read") as usize;
         assert!(text[end..].starts_with(b"*1\r\n$5\r\nMULTI") && end > 60);
         let batch = arriving.recv().expect("one");

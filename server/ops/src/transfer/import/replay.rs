@@ -108,7 +108,8 @@ impl Replay {
         let position = self.keys(path, on_progress)?;
         opened.seek(SeekFrom::Start(position))?;
         let (batches, arriving) = std::sync::mpsc::sync_channel(BATCHES_AHEAD);
-        let gatherer = Gatherer::new(Commands::new(opened, position), batches);
+        let commands = Commands::new(opened, position, self.scratch.json_module);
+        let gatherer = Gatherer::new(commands, batches);
         let thread = std::thread::Builder::new().name("import".to_owned());
         let thread = thread.spawn(move || gatherer.run(is_last))?;
         for batch in arriving {

@@ -34,6 +34,12 @@ impl ImportSource {
         if found.is_dir() {
             return Self::of_directory(path);
         }
+        // A manifest does not show whether its files have changed, so it could not tell a repeated import from a new one.
+        if is_manifest(path) {
+            bail!(
+                "it is the manifest of an append-only file or of a backup: import the directory that it is in"
+            );
+        }
         // A pipe can be read once only.
         if !found.is_file() || !is_log(path)? {
             return Ok(Self::Rdb(path.to_owned()));
@@ -100,13 +106,18 @@ fn is_log(path: &Path) -> anyhow::Result<bool> {
     Ok(false)
 }
 
+fn is_manifest(path: &Path) -> bool {
+    path.extension().is_some_and(|kind| kind == "manifest")
+}
+
 /// The manifest in a directory of an append-only file, and the files that it lists, in the order in which they are loaded.
 fn manifest(directory: &Path) -> anyhow::Result<Option<(PathBuf, Vec<PathBuf>)>> {
     let mut found = None;
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
-        let is_manifest = path.extension().is_some_and(|kind| kind == "manifest");
-        if is_manifest && let Some(other) = found.replace(path) {
+        if is_manifest(&path)
+            && let Some(other) = found.replace(path)
+        {
             bail!(
                 "{} has several manifests, {} among them: leave the one that the server used",
                 directory.display(),
@@ -206,6 +217,7 @@ mod tests {
         );
         assert_eq!(ImportSource::find(dir.path()).expect("found"), log);
         assert!(refused(&part).contains("belong together"));
+        assert!(refused(&manifest).contains("import the directory"));
         fs::write(at("dump.rdb"), "REDIS0011").expect("written");
         assert!(refused(dir.path()).contains("both"));
         fs::write(&manifest, "file gone.aof seq 1 type i\n").expect("written");

@@ -19,6 +19,8 @@ pub(super) struct EntryProposer<'a> {
     pub(super) region: &'a Region,
     /// Only the fields that [identify](Primary::name) the primary.
     pub(super) primary: Primary,
+    /// The previous link to this primary has failed during its full sync.
+    pub(super) follows_failed_copy: bool,
     link: u64,
     proposed: u64,
     under_way: VecDeque<ResponseFuture<RaftCmdResponse>>,
@@ -30,6 +32,7 @@ impl<'a> EntryProposer<'a> {
             shared,
             region,
             primary: primary.name(),
+            follows_failed_copy: false,
             link: 0,
             proposed: 0,
             under_way: VecDeque::new(),

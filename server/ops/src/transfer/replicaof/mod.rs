@@ -189,14 +189,16 @@ fn follow(shared: &Shared, region: &Region) {
         master_of(shared, region, primary).map(|it| Locator::new(shared, &it, primary));
     let current = || wanted(shared, region).filter(|now| now.is_same_as(primary));
     let is_wanted = || current().is_some();
-    let mut interval = RETRY_INTERVAL;
+    let (mut interval, mut has_copy_failed) = (RETRY_INTERVAL, false);
     while let Some(known) = current() {
         let (started, mut entries) = (Instant::now(), EntryProposer::new(shared, region, &known));
+        entries.follows_failed_copy = has_copy_failed;
         let Err(error) = match &mut locator {
             Some(locator) => locator.run_link(&mut entries, &is_wanted),
             None => run_link(&mut entries, &is_wanted),
         };
-        interval = match error.is::<copy::CopyError>() || error.is::<Stuck>() {
+        has_copy_failed = error.is::<copy::CopyError>();
+        interval = match has_copy_failed || error.is::<Stuck>() {
             true => (interval * 2).min(MAX_RETRY_INTERVAL),
             false => RETRY_INTERVAL,
         };
@@ -253,7 +255,7 @@ fn run_link(
     );
     let timeout = Duration::from_secs(shared.store.config.snapshot().replication.timeout_seconds);
     let mut server = login::connect(shared, (host, port), timeout, is_wanted)?;
-    let keep_alive = introduce(shared, &mut server)?;
+    let keep_alive = introduce(entries, &mut server)?;
     let modules = json::ask_modules(&mut server)?;
     let json_module = modules.iter().find_map(|it| JsonModule::of_info(it));
     let has_search = modules.iter().any(|it| it.starts_with("name=search,"));
@@ -334,14 +336,22 @@ fn ask_for_stream(
 }
 
 /// Announces this replica's capabilities. A primary may refuse any of them.
-fn introduce(shared: &Shared, server: &mut Outbound<'_>) -> anyhow::Result<KeepAlive> {
+fn introduce(entries: &EntryProposer<'_>, server: &mut Outbound<'_>) -> anyhow::Result<KeepAlive> {
+    let shared = entries.shared;
     let port = shared.store.config.snapshot().client_port().to_string();
     let keep_alive = match server.call(&["REPLCONF", "listening-port", &port])? {
         Ok(_) => KeepAlive::Acknowledgement,
         Err(_) => KeepAlive::EmptyLine,
     };
-    // Only Valkey knows REPLCONF version. It sends expiring fields to replicas of version 9.0 or later.
-    let _refused_or_not = server.call(&["REPLCONF", "version", "9.0.0"])?;
+    // Only Valkey knows REPLCONF version. It sends expiring fields to replicas of version 9.0 or later. To a replica below 9.2 it sends no
+    // forkless sync, which cannot be read here, but it breaks off the file at a path hash without giving a reason. So the next attempt
+    // asks for the file of 9.2, and stops with the name of the key.
+    let version = if entries.follows_failed_copy {
+        "9.2.0"
+    } else {
+        "9.0.0"
+    };
+    let _refused_or_not = server.call(&["REPLCONF", "version", version])?;
     let own = own_capability(shared);
     let mut capabilities = vec!["REPLCONF", "capa", "eof", "capa", "psync2", "capa", &own];
     if shared.regions.root().level() >= REDIS_8 {

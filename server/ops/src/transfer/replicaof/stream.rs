@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail, ensure};
 use bytes::{Buf, Bytes, BytesMut};
-use commands::stream::drop_propagated_limit;
+use keyspace::rdb::NewerFeature;
 use os::outbound::Outbound;
 use resp::{Limits, Request, RequestParser};
 use state_machine::{Call, Replicated, framing};
@@ -19,6 +19,7 @@ use storage::proto::store::StreamPosition;
 use super::entries::EntryProposer;
 use super::precheck::Precheck;
 use super::{Stuck, json};
+use crate::transfer::propagated;
 
 /// Stream bytes per entry. Readers wait while the entry is applied.
 const ENTRY_BYTES: usize = 512 << 10;
@@ -157,7 +158,7 @@ impl Splitter {
 
     fn add_request(&mut self) -> anyhow::Result<()> {
         let mut args = self.request.args(&self.input);
-        drop_propagated_limit(&mut args);
+        propagated::correct(&mut args, self.parsed.json_module);
         // Redis may send its commands for search with the underscore of an internal command.
         if let Some(name) = args.first_mut().filter(|it| {
             it.get(..4)
@@ -182,6 +183,13 @@ impl Splitter {
             "the source moves slots, as its command {} shows",
             name.escape_ascii()
         );
+        if let Some(feature) = NewerFeature::of_command(&args) {
+            bail!(
+                "the primary has sent {}: {}",
+                name.escape_ascii(),
+                feature.explain()
+            );
+        }
         let is_exact = self.level >= EXACT_LINK;
         if let Some(command) = Replicated::of(&args) {
             if let Replicated::Data(call) = &command {

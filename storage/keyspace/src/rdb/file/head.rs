@@ -4,6 +4,7 @@ use std::io::{BufReader, Read};
 
 use storage::proto::store::JsonModule;
 
+use super::input::Input;
 use super::source::FileSource;
 use super::{FileError, SaveFacts};
 
@@ -31,7 +32,7 @@ pub struct FileHead {
 impl FileHead {
     /// Reads the beginning of a file of any version.
     pub fn read(input: impl Read) -> Result<Self, FileError> {
-        let mut source = FileSource::new(BufReader::new(input.take(MAX_BYTES)));
+        let mut source = FileSource::new(Input::open(BufReader::new(input))?.take(MAX_BYTES));
         let start: [u8; 9] = source.array()?;
         if !start.starts_with(super::MAGIC) && !start.starts_with(super::VALKEY_MAGIC) {
             return Err(source.format("this is not an RDB file"));

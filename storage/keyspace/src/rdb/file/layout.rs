@@ -4,6 +4,8 @@ use std::io::BufRead;
 
 use super::FileError;
 use super::source::FileSource;
+use super::templates::Fields;
+use crate::rdb::compact;
 use crate::types::codec::{self, module, string};
 use crate::types::stream::rdb as stream;
 
@@ -14,7 +16,7 @@ pub(super) const VALKEY_HASH: u8 = 200;
 const USUAL_BYTES: usize = 128;
 
 /// A slice ends with the element that takes it beyond this size.
-const SLICE_BYTES: usize = 128 << 10;
+pub(super) const SLICE_BYTES: usize = 128 << 10;
 
 /// One part of an element.
 #[derive(Clone, Copy)]
@@ -71,8 +73,14 @@ pub(super) fn unsupported(kind: u8) -> Option<&'static str> {
     }
 }
 
+/// The part of a collection that has not been read yet.
+pub(super) enum Remainder {
+    Elements(Elements),
+    OfTemplate(Fields),
+}
+
 /// The elements of a collection that are still in the file.
-pub(super) struct Remainder {
+pub(super) struct Elements {
     /// The type, and the bytes before the number of elements.
     head: Vec<u8>,
     /// The bytes after that number: whether an array has a cursor, and the cursor.
@@ -109,7 +117,7 @@ pub(super) fn copy<R: BufRead>(kind: u8, source: &mut FileSource<R>) -> Result<E
     if kind == codec::ARRAY && source.length(&mut cursor)? != 0 {
         source.length(&mut cursor)?;
     }
-    Remainder {
+    Elements {
         head,
         cursor,
         parts,
@@ -121,9 +129,24 @@ pub(super) fn copy<R: BufRead>(kind: u8, source: &mut FileSource<R>) -> Result<E
 impl Remainder {
     /// Reads the next elements, as a collection of their own.
     pub(super) fn next_slice<R: BufRead>(
-        mut self,
+        self,
         source: &mut FileSource<R>,
     ) -> Result<Encoded, FileError> {
+        match self {
+            Self::Elements(elements) => elements.next_slice(source),
+            Self::OfTemplate(mut fields) => {
+                let slice = fields.next_slice(source)?;
+                Ok((
+                    slice,
+                    (!fields.is_empty()).then_some(Self::OfTemplate(fields)),
+                ))
+            }
+        }
+    }
+}
+
+impl Elements {
+    fn next_slice<R: BufRead>(mut self, source: &mut FileSource<R>) -> Result<Encoded, FileError> {
         let (mut elements, mut count) = (Vec::with_capacity(USUAL_BYTES), 0);
         while self.elements > 0 && elements.len() < SLICE_BYTES {
             for part in self.parts {
@@ -136,7 +159,10 @@ impl Remainder {
         string::write_length(&mut out, count);
         out.extend_from_slice(&self.cursor);
         out.extend_from_slice(&elements);
-        Ok((out, (self.elements > 0).then_some(self)))
+        Ok((
+            out,
+            (self.elements > 0).then_some(Remainder::Elements(self)),
+        ))
     }
 }
 
@@ -162,6 +188,31 @@ impl ElementPart {
             }
         }
     }
+}
+
+/// Reads a compact hash that includes its names. Redis writes none into a file, but loads it.
+pub(super) fn copy_compact<R: BufRead>(
+    kind: u8,
+    source: &mut FileSource<R>,
+) -> Result<Vec<u8>, FileError> {
+    let mut out = vec![kind];
+    let listed = match source.length(&mut out)? as usize {
+        compact::NAMES_LISTED => source.length(&mut out)?,
+        compact::NAMES_PACKED => 1,
+        form => {
+            return Err(source.format(format!(
+                "a compact hash has its names in an unknown form, {form}"
+            )));
+        }
+    };
+    (0..listed).try_for_each(|_| source.string(&mut out))?;
+    let names = out
+        .get(1..)
+        .and_then(|mut names| compact::count_names(&mut names));
+    let names = names.ok_or_else(|| source.format("the names of a compact hash are damaged"))?;
+    let strings = if kind == compact::PACKED { 1 } else { names };
+    (0..strings).try_for_each(|_| source.string(&mut out))?;
+    Ok(out)
 }
 
 /// Appends the items of a module's value and their end tag, without decoding them.

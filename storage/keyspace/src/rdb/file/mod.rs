@@ -5,7 +5,8 @@
 //!
 //! | byte | what follows |
 //! |---|---|
-//! | 0 to 28 | a type: the key as a string, the value |
+//! | 0 to 32 | a type: the key as a string, the value |
+//! | 242 | in Redis, a template of compact hashes: its id, the number of its fields, their names as strings |
 //! | 243 | in Redis, what modules have attached to the next key: their number; each a class (4 bytes) and tagged values |
 //! | 243 | in Valkey, slots that are being moved to this server: the job's name, the number of ranges, the first and last slot of each |
 //! | 244 | a slot: its number, its keys, those that expire, as lengths |
@@ -19,21 +20,25 @@
 //! | 255 | the end |
 //!
 //! [`FileReader`] reads a file as a stream: only one value, or one slice of a large collection, is in memory at a time. It reads a version
-//! above 14, or above 80 of Valkey, until it meets an opcode that these lack.
+//! above 15, or above 80 of Valkey, until it meets an opcode that these lack. It also reads a file that Valkey has compressed with LZ4.
 //! [`FileWriter`] writes version 10, which every server from 7.0 on reads, unless fields of hashes expire: see [`Dialect`](super::Dialect).
 
 mod head;
+mod input;
 mod layout;
 mod reader;
 mod save;
 pub(super) mod size;
 mod source;
+mod templates;
 mod writer;
 
 #[cfg(test)]
 mod tests;
 
 use std::io;
+
+use super::NewerFeature;
 
 pub use head::FileHead;
 pub use reader::{FileKey, FilePart, FileReader};
@@ -43,7 +48,7 @@ pub use writer::FileWriter;
 /// The decompressed length of the longest compressed string in a payload's value; 0 without compressed strings. Nothing is decompressed.
 /// For a damaged value, only the part before the damage counts.
 pub(super) fn longest_decompressed(value: &[u8]) -> u64 {
-    size::walk(value).longest()
+    size::walk(value, storage::level::NEWEST).longest()
 }
 
 /// The [scratch memory](crate::types::codec::Sink::scratch_bytes) for writing a value to a file.
@@ -54,6 +59,12 @@ const MAGIC: &[u8; 5] = b"REDIS";
 /// The magic of a Valkey 9 file. Three digits follow.
 const VALKEY_MAGIC: &[u8; 6] = b"VALKEY";
 
+/// Advice for a file that cannot be read as it is.
+const AS_COMMANDS: &str = "Have that server write commands instead (CONFIG SET aof-use-rdb-preamble no, then BGREWRITEAOF), and import \
+                           its appendonlydir";
+
+/// Of Redis only.
+const HASH_TEMPLATE: u8 = 242;
 const KEY_METADATA: u8 = 243;
 /// Of Valkey only.
 const SLOT_IMPORT: u8 = 243;
@@ -96,6 +107,14 @@ pub enum FileError {
         key: Vec<u8>,
         /// A description of its value.
         what: &'static str,
+    },
+    /// A key needs a feature of a newer server.
+    #[error("key \"{}\": {}", key.escape_ascii(), feature.explain())]
+    Newer {
+        /// The key.
+        key: Vec<u8>,
+        /// The feature.
+        feature: NewerFeature,
     },
     /// The data set to be saved cannot be read.
     #[error("{0}")]

@@ -6,11 +6,14 @@ use storage::ids::SLOT_COUNT;
 use storage::level::NEWEST;
 use storage::shard::slot_of;
 
+use super::input::Input;
 use super::source::FileSource;
-use super::{FileError, layout};
+use super::templates::Templates;
+use super::{AS_COMMANDS, FileError, layout};
 use crate::dataset::Object;
 use crate::rdb::{
-    Dialect, FUTURE_VERSION_MAX, PayloadError, VERSION_MAX, Value, finish, is_future,
+    Dialect, FUTURE_VERSION_MAX, NewerFeature, PayloadError, VERSION_MAX, Value, backlen, compact,
+    finish, is_future,
 };
 use crate::types::codec::{self, VALKEY_VERSION, module, string};
 use crate::types::stream::rdb as stream;
@@ -22,19 +25,12 @@ const CHECKSUM_SINCE: u16 = 5;
 /// The Redis version whose format equals Valkey's, except for hashes with expiring fields.
 const LIKE_VALKEY: u16 = 11;
 
-/// The opcode with which Redis 8.10 lists the fields that hashes share.
-const HASH_TEMPLATE: u8 = 242;
-
 /// The longest encoding of a collection without elements.
 const VACANT_MAX_BYTES: usize = 32;
 
 /// The error for an append-only file. Without the commands that belong to it, the latest writes would be missing.
 const APPEND_ONLY: &str =
     "this is Redis's append-only file or the base of one, which must be imported by its own name";
-
-/// Advice for a format that is too new.
-const AS_COMMANDS: &str = "Have that server write commands instead (CONFIG SET aof-use-rdb-preamble no, then BGREWRITEAOF), and import \
-                           its appendonlydir";
 
 /// Describes a key in a slot that was being moved to the server. The slot's owner has the current value.
 const HALF_MOVED: &str = "a copy from an unfinished slot migration";
@@ -112,7 +108,7 @@ impl FileKey {
             Some((&kind, mut input)) if stream::is_one(kind) => {
                 kind < stream::STREAM_4 && stream::read(kind, &mut input).is_some()
             }
-            Some((&kind, _)) => kind != layout::VALKEY_HASH,
+            Some((&kind, _)) => kind != layout::VALKEY_HASH && !compact::has_names(kind),
             None => false,
         }
     }
@@ -162,6 +158,7 @@ impl FileKey {
         let (&kind, mut input) = self.encoded.split_first().ok_or(PayloadError::Format)?;
         let value = match kind {
             layout::VALKEY_HASH => read_valkey_hash(&mut input).map(Value::Hash),
+            _ if compact::has_names(kind) => compact::read(kind, input).map(Value::Hash),
             _ if stream::is_one(kind) => {
                 let log = stream::read_counting(kind, &mut input);
                 log.map(|log| Value::Stream(Box::new(log)))
@@ -173,8 +170,8 @@ impl FileKey {
 }
 
 /// Reads a file of Redis or of Valkey, key by key.
-pub struct FileReader<R> {
-    source: FileSource<R>,
+pub struct FileReader<R: BufRead> {
+    source: FileSource<Input<R>>,
     version: u16,
     is_of_valkey: bool,
     db: u64,
@@ -187,6 +184,7 @@ pub struct FileReader<R> {
     next_key: KeyFacts,
     /// By slot: whether it was being moved to the server. Empty if no slot was.
     half_moved: Vec<bool>,
+    templates: Templates,
 }
 
 /// The metadata read so far for the next key.
@@ -195,12 +193,13 @@ struct KeyFacts {
     expire_at_ms: Option<u64>,
     idle_seconds: Option<u64>,
     frequency: Option<u8>,
+    is_blessed: bool,
 }
 
 impl<R: BufRead> FileReader<R> {
     /// Reads the beginning.
     pub fn new(input: R) -> Result<Self, FileError> {
-        let mut source = FileSource::new(input);
+        let mut source = FileSource::new(Input::open(input)?);
         let header: [u8; 9] = source.array()?;
         let (version, is_of_valkey) = version(&header).map_err(|why| source.format(why))?;
         Ok(Self {
@@ -214,6 +213,7 @@ impl<R: BufRead> FileReader<R> {
             sliced: None,
             next_key: KeyFacts::default(),
             half_moved: Vec::new(),
+            templates: Templates::default(),
         })
     }
 
@@ -235,9 +235,10 @@ impl<R: BufRead> FileReader<R> {
         self.version
     }
 
-    /// Bytes read so far.
+    /// Bytes of the file read so far. The positions in errors count decompressed bytes instead.
     pub fn position(&self) -> u64 {
-        self.source.position()
+        let compressed = self.source.input().compressed_position();
+        compressed.unwrap_or_else(|| self.source.position())
     }
 
     /// The next part. `None` at the end, if the checksum is right. After an error, the reader must not be used again.
@@ -280,6 +281,10 @@ impl<R: BufRead> FileReader<R> {
                     self.note_slot_import()?;
                     continue;
                 }
+                super::HASH_TEMPLATE if compact::VERSIONS.contains(&self.version) => {
+                    self.templates.define(&mut self.source)?;
+                    continue;
+                }
                 super::KEY_METADATA => {
                     self.skip_key_metadata()?;
                     self.next_key = facts;
@@ -301,8 +306,16 @@ impl<R: BufRead> FileReader<R> {
                     self.key_part(layout::VALKEY_HASH, facts)?
                 }
                 codec::MODULE => self.module_key(facts)?,
-                kind if self.knows(kind) => self.key_part(kind, facts)?,
-                kind => return Err(self.unknown(kind)),
+                kind => match NewerFeature::of_code(self.version, kind) {
+                    // The error names the key, which comes later.
+                    Some(NewerFeature::Bless) => {
+                        facts.is_blessed = true;
+                        continue;
+                    }
+                    Some(feature) => return Err(self.newer(feature)),
+                    None if self.knows(kind) => self.key_part(kind, facts)?,
+                    None => return Err(self.unknown(kind)),
+                },
             };
             return Ok(Some(part));
         }
@@ -343,6 +356,9 @@ impl<R: BufRead> FileReader<R> {
     }
 
     fn knows(&self, kind: u8) -> bool {
+        if (compact::PACKED..=compact::LISTED_OF_TEMPLATE).contains(&kind) {
+            return compact::VERSIONS.contains(&self.version);
+        }
         // Valkey and Redis use the numbers after that of Valkey's hash for different types.
         let is_of_valkey_only = self.version > VALKEY_VERSION && kind > codec::VALKEY_HASH;
         (layout::is_known(kind) || layout::unsupported(kind).is_some())
@@ -353,15 +369,23 @@ impl<R: BufRead> FileReader<R> {
     /// The error for an unknown type. The value cannot be skipped, because its end is unknown.
     fn unknown(&self, kind: u8) -> FileError {
         let version = self.version;
-        self.source.format(match kind {
-            _ if !is_future(version) => format!("an unknown type, {kind}"),
-            HASH_TEMPLATE if !self.is_of_valkey => {
-                "the hash templates of Redis 8.10 cannot be read. Store the hashes whose OBJECT ENCODING begins with \"template\" as \
-                 plain ones"
-                    .to_owned()
-            }
-            _ => format!("an unknown type, {kind}, of the newer RDB version {version}. {AS_COMMANDS}"),
+        self.source.format(match is_future(version) {
+            true => format!(
+                "an unknown type, {kind}, of the newer RDB version {version}. {AS_COMMANDS}"
+            ),
+            false => format!("an unknown type, {kind}"),
         })
+    }
+
+    /// The error for a type or an opcode of a newer server.
+    fn newer(&mut self, feature: NewerFeature) -> FileError {
+        if feature == NewerFeature::ForklessSync {
+            return self.source.format(feature.explain());
+        }
+        match self.source.text() {
+            Ok(key) => FileError::Newer { key, feature },
+            Err(error) => error,
+        }
     }
 
     fn key_part(&mut self, kind: u8, facts: KeyFacts) -> Result<FilePart, FileError> {
@@ -369,7 +393,16 @@ impl<R: BufRead> FileReader<R> {
         if let Some(what) = layout::unsupported(kind) {
             return Err(FileError::Unsupported { key, what });
         }
-        let value = layout::copy(kind, &mut self.source)?;
+        let value = match kind {
+            compact::PACKED_OF_TEMPLATE | compact::LISTED_OF_TEMPLATE => {
+                let fields = self.templates.begin_hash(kind, &key, &mut self.source)?;
+                layout::Remainder::OfTemplate(fields).next_slice(&mut self.source)?
+            }
+            compact::PACKED | compact::LISTED => {
+                (layout::copy_compact(kind, &mut self.source)?, None)
+            }
+            _ => layout::copy(kind, &mut self.source)?,
+        };
         self.part_of_key(key, facts, value)
     }
 
@@ -389,6 +422,10 @@ impl<R: BufRead> FileReader<R> {
         facts: KeyFacts,
         value: layout::Encoded,
     ) -> Result<FilePart, FileError> {
+        if facts.is_blessed {
+            let feature = NewerFeature::Bless;
+            return Err(FileError::Newer { key, feature });
+        }
         let key = FileKey {
             db: self.db,
             key,
@@ -426,7 +463,8 @@ impl<R: BufRead> FileReader<R> {
         };
         self.sliced = remainder.map(|remainder| (next_key(), remainder));
         FileKey {
-            encoded,
+            // Converted here, so that the payload needs no feature level.
+            encoded: backlen::widen_value(&encoded).unwrap_or(encoded),
             is_last: self.sliced.is_none(),
             ..key
         }
@@ -440,7 +478,9 @@ impl<R: BufRead> FileReader<R> {
                 return Err(self.source.format("the checksum is wrong"));
             }
         }
-        if !self.takes_base && matches!(self.source.next_trailing_byte()?, Some(b'*' | b'#')) {
+        let input = self.source.input_mut();
+        input.finish()?;
+        if !self.takes_base && matches!(input.next_trailing_byte()?, Some(b'*' | b'#')) {
             return Err(self.source.format(APPEND_ONLY));
         }
         self.at_end = true;

@@ -1,7 +1,10 @@
 //! Measures how large the value of a payload is, before it is decoded.
 
+use storage::level::{FIRST, Level, REDIS_8_10};
+
 use super::source::FileSource;
-use super::{FUNCTION, layout};
+use super::{FUNCTION, FileError, layout};
+use crate::rdb::{FOOTER_BYTES, backlen, compact};
 use crate::types::Kind;
 use crate::types::codec::{self, string};
 use crate::types::listpack::ListpackRef;
@@ -17,10 +20,17 @@ pub struct Size {
     pub bytes: usize,
 }
 
-/// Measures a payload of DUMP or FUNCTION DUMP. Above `most_bytes`, its strings are not counted.
+/// Like [`size_at`], for the encodings that all levels measure alike: those of modules and of FUNCTION DUMP.
 pub fn size(payload: &[u8], most_bytes: usize) -> Size {
-    let bytes = payload.len() + walk(payload).inflated() as usize;
-    let counted = (bytes <= most_bytes).then(|| count(payload)).flatten();
+    size_at(payload, most_bytes, FIRST)
+}
+
+/// Measures a payload as all members do at `level`. Above `most_bytes`, its strings are not counted.
+pub fn size_at(payload: &[u8], most_bytes: usize, level: Level) -> Size {
+    let bytes = payload.len() + walk(payload, level).inflated() as usize;
+    let counted = (bytes <= most_bytes)
+        .then(|| count(payload, level))
+        .flatten();
     Size {
         kind: counted.map(|(kind, _)| kind),
         // Each string takes at least a byte, whatever a damaged count says.
@@ -30,10 +40,19 @@ pub fn size(payload: &[u8], most_bytes: usize) -> Size {
 }
 
 /// Reads up to the end of the value, or to its damage. Nothing is decompressed.
-pub(super) fn walk(payload: &[u8]) -> FileSource<&[u8]> {
+pub(super) fn walk(payload: &[u8], level: Level) -> FileSource<&[u8]> {
     let mut source = FileSource::new(payload);
     if payload.first() == Some(&FUNCTION) {
         while matches!(source.byte(), Ok(FUNCTION)) && source.string(&mut Vec::new()).is_ok() {}
+        return source;
+    }
+    if level >= REDIS_8_10
+        && payload
+            .first()
+            .is_some_and(|kind| compact::has_names(*kind))
+    {
+        let _ends_or_is_damaged =
+            walk_compact(&mut source, payload.len().saturating_sub(FOOTER_BYTES));
         return source;
     }
     let mut slice = source.byte().and_then(|code| match code {
@@ -46,12 +65,27 @@ pub(super) fn walk(payload: &[u8]) -> FileSource<&[u8]> {
     source
 }
 
-fn count(mut input: &[u8]) -> Option<(Kind, usize)> {
+/// Reads strings up to `end`. Their number is not known, because the names may be compressed.
+fn walk_compact(source: &mut FileSource<&[u8]>, end: usize) -> Result<(), FileError> {
+    let _kind = source.byte()?;
+    if source.number()? as usize == compact::NAMES_LISTED {
+        source.number()?;
+    }
+    let mut string = Vec::new();
+    while source.position() < end as u64 {
+        string.clear();
+        source.string(&mut string)?;
+    }
+    Ok(())
+}
+
+fn count(mut input: &[u8], level: Level) -> Option<(Kind, usize)> {
     let input = &mut input;
     let code = *input.split_off_first()?;
     if matches!(code, codec::HASH_METADATA | codec::HASH_LISTPACK_EX) {
         input.split_off(..size_of::<u64>())?;
     }
+    let in_listpack = |input: &mut &[u8]| in_listpack(input, level);
     Some(match code {
         codec::LIST => (Kind::List, string::read_length(input)?),
         codec::ARRAY => (Kind::Array, string::read_length(input)?),
@@ -76,14 +110,23 @@ fn count(mut input: &[u8]) -> Option<(Kind, usize)> {
             let node = |_| string::read_length(input).and_then(|_| in_listpack(input));
             (Kind::List, nodes.map_while(node).sum())
         }
+        _ if level >= REDIS_8_10 && compact::has_names(code) => {
+            (Kind::Hash, compact::count_names(input)?.saturating_mul(2))
+        }
         _ => return None,
     })
 }
 
 /// The elements of the next string. If it is not a listpack, it is one element.
-fn in_listpack(input: &mut &[u8]) -> Option<usize> {
+fn in_listpack(input: &mut &[u8], level: Level) -> Option<usize> {
     let bytes = string::read(input)?;
-    Some(ListpackRef::validate(&bytes).map_or(1, |it| it.len()))
+    if let Some(listpack) = ListpackRef::validate(&bytes) {
+        return Some(listpack.len());
+    }
+    let wide = (level >= REDIS_8_10)
+        .then(|| backlen::widen(&bytes))
+        .flatten();
+    Some(wide.map_or(1, |wide| ListpackRef::new(&wide).len()))
 }
 
 /// The most elements that the next string can hold in any packed encoding.

@@ -1,6 +1,6 @@
 //! Reads the bytes of a file, and counts and checksums them on the way.
 
-use std::io::{self, BufRead, Read};
+use std::io::{self, BufRead};
 
 use crc::{Digest, Table};
 
@@ -95,9 +95,13 @@ impl<R: BufRead> FileSource<R> {
         Ok(array)
     }
 
-    /// Takes the next byte, if the file goes on. It is added to neither the position nor the checksum.
-    pub(super) fn next_trailing_byte(&mut self) -> io::Result<Option<u8>> {
-        self.input.by_ref().bytes().next().transpose()
+    pub(super) fn input(&self) -> &R {
+        &self.input
+    }
+
+    /// What is read from the result is added to neither the position nor the checksum.
+    pub(super) fn input_mut(&mut self) -> &mut R {
+        &mut self.input
     }
 
     pub(super) fn byte(&mut self) -> Result<u8, FileError> {

@@ -272,8 +272,7 @@ fn a_newer_version_loads_unless_it_has_a_newer_type() {
         assert!(reader.next_part().unwrap().is_none());
     }
     for (head, kind, what) in [
-        ("REDIS0015", 242, "hash templates"),
-        ("REDIS0016", 33, "33, of the newer RDB version 16"),
+        ("REDIS0017", 36, "36, of the newer RDB version 17"),
         ("REDIS0016", 200, "200, of the newer RDB version 16"),
         ("VALKEY081", 24, "24, of the newer RDB version 81"),
     ] {

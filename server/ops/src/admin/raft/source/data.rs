@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use base::config::series;
-use keyspace::rdb;
+use keyspace::rdb::{self, NewerFeature};
 use keyspace::types::Kind;
 use keyspace::types::bloom::BloomPlan;
 use resp::Frame;
@@ -13,7 +13,8 @@ use storage::level;
 use storage::proto::store::JsonModule;
 
 use super::Check;
-use super::connection::{Info, SourceConnection, SourceError, SourceResult, count, part, shown};
+use super::connection::{Info, SourceError, SourceResult, count, part, shown};
+use super::features::keys_with_expiring_elements;
 use super::report::listed;
 use super::server::major_version;
 use super::support::SupportCheck;
@@ -101,7 +102,7 @@ pub(super) fn types(check: &mut Check<'_>) -> SourceResult<()> {
         if db > 0 {
             check.source.ask(&["SELECT", &db.to_string()])?;
         }
-        is_whole &= count_types(&mut check.source, share, limit, &mut types)?;
+        is_whole &= count_types(check, share, limit, &mut types)?;
     }
     check.saw_all_keys = is_whole;
     let seen: u64 = types.values().sum();
@@ -140,30 +141,60 @@ pub(super) fn types(check: &mut Check<'_>) -> SourceResult<()> {
 
 /// Samples about `most` keys of the selected database, and counts their types in `types`. True if it has seen all keys.
 fn count_types(
-    source: &mut SourceConnection<'_>,
+    check: &mut Check<'_>,
     most: u64,
     limit: Duration,
     types: &mut BTreeMap<String, u64>,
 ) -> SourceResult<bool> {
     let (started, mut cursor) = (Instant::now(), "0".to_owned());
+    let mut examines_sets = keys_with_expiring_elements(&*check.info()?) > 0;
     for _ in 0..most.div_ceil(SCAN_COUNT) {
-        let reply = source.list(&["SCAN", &cursor, "COUNT", &SCAN_COUNT.to_string()])?;
+        let reply = check
+            .source
+            .list(&["SCAN", &cursor, "COUNT", &SCAN_COUNT.to_string()])?;
         let [Frame::Bulk(next), Frame::Array(keys)] = &reply[..] else {
             return Err(SourceError::unexpected_reply("SCAN"));
         };
         let keys = keys.iter().filter_map(Frame::as_bytes);
-        let questions: Vec<_> = keys.map(|key| vec![b"TYPE", key]).collect();
-        for name in source.ask_all(&questions)?.iter().filter_map(Frame::as_str) {
-            if name != "none" {
-                *types.entry(shown(name)).or_default() += 1;
+        let questions: Vec<_> = keys.clone().map(|key| vec![b"TYPE", key]).collect();
+        let mut sets = Vec::new();
+        for (key, reply) in keys.zip(check.source.ask_all(&questions)?) {
+            let Some(name) = reply.as_str().filter(|name| *name != "none") else {
+                continue;
+            };
+            *types.entry(shown(name)).or_default() += 1;
+            if let Some(feature) = NewerFeature::of_type(name) {
+                *check.newer_keys.entry(feature).or_default() += 1;
+            }
+            if name == "set" {
+                sets.push(key);
             }
         }
+        // If the source refuses this, the step `features` reports the sets as not checked.
+        examines_sets = examines_sets && count_expiring_sets(check, &sets).is_ok();
         cursor = String::from_utf8_lossy(next).into_owned();
         if cursor == "0" || started.elapsed() >= limit {
             break;
         }
     }
     Ok(cursor == "0")
+}
+
+/// Only the encoding of a small set shows that members expire.
+fn count_expiring_sets(check: &mut Check<'_>, sets: &[&[u8]]) -> SourceResult<()> {
+    let questions = Vec::from_iter(
+        sets.iter()
+            .map(|key| vec![&b"OBJECT"[..], b"ENCODING", key]),
+    );
+    for encoding in check.source.ask_all(&questions)? {
+        if encoding.as_str() == Some("listpackex") {
+            *check
+                .newer_keys
+                .entry(NewerFeature::ExpiringMembers)
+                .or_default() += 1;
+        }
+    }
+    Ok(())
 }
 
 fn module_names(check: &mut Check<'_>) -> SourceResult<Vec<String>> {

@@ -10,17 +10,20 @@
 //! | `connection` | queries the source, within limits |
 //! | `server` | the source's version, mode and permissions |
 //! | `data` | its databases, keys, search indexes and functions |
+//! | `features` | the features of newer servers that it uses |
 //! | `usage`, `sample`, `support` | its clients' commands, from its statistics and from a sample that is executed here |
 //! | `settings` | compares its memory and settings with this cluster's |
 
 mod connection;
 mod data;
+mod features;
 mod sample;
 mod server;
 mod settings;
 mod support;
 mod usage;
 
+use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +31,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
+use keyspace::rdb::NewerFeature;
 use node::services::{AdminCall, Shared};
 use node::store::StopMode;
 use storage::level::{self, Level};
@@ -92,6 +96,11 @@ const STEPS: &[(&str, CheckFn, &str)] = &[
         "Make sure that the source has no keys of modules other than JSON documents, suggestions and Bloom filters.",
     ),
     (
+        "features",
+        features::features,
+        "Make sure that the source uses none of the features of newer servers that docs/migration.md lists.",
+    ),
+    (
         "modules",
         data::modules,
         "Make sure that no program uses a module other than JSON, Bloom filters and search.",
@@ -153,6 +162,8 @@ struct Check<'a> {
     masters: u64,
     /// Whether the sample of types has covered all keys of the source.
     saw_all_keys: bool,
+    /// How many keys of that sample need each feature of a newer server.
+    newer_keys: BTreeMap<NewerFeature, u64>,
     report: CheckReport,
 }
 
@@ -172,6 +183,7 @@ impl<'a> Check<'a> {
             sample,
             masters: 0,
             saw_all_keys: false,
+            newer_keys: BTreeMap::new(),
             report: CheckReport::default(),
         })
     }

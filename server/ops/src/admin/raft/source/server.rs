@@ -70,7 +70,7 @@ pub(super) fn version(check: &mut Check<'_>) -> SourceResult<()> {
     match read {
         _ if rdb::is_of_future_version(payload) => check.report.warning(
             format!("{product} has a newer data format than TinyKV knows"),
-            "Try REPLICAOF. It copies the types that exist here, and stops at a newer one, such as a hash with a template.",
+            "Try REPLICAOF. It copies the types that exist here, and stops with an error at a newer one.",
         ),
         Err(PayloadError::VersionOrChecksum) => check.report.obstacle(
             format!("{product} has a data format that TinyKV cannot read"),

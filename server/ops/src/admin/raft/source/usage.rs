@@ -24,15 +24,15 @@ const MAX_SAMPLED: usize = 20_000;
 const MAX_OPTIONS: usize = 12;
 
 #[derive(Clone, Copy, Default)]
-struct Calls {
-    all: u64,
-    failed: u64,
+pub(super) struct Calls {
+    pub(super) all: u64,
+    pub(super) failed: u64,
 }
 
 /// Call counts by lower-case command name. A subcommand is `container|name`.
 type Statistics = BTreeMap<String, Calls>;
 
-fn statistics(source: &mut SourceConnection<'_>) -> SourceResult<Statistics> {
+pub(super) fn statistics(source: &mut SourceConnection<'_>) -> SourceResult<Statistics> {
     let info = source.info(&["INFO", "commandstats"])?;
     if !info.has_section("Commandstats") {
         return Err(SourceError::Other(
@@ -50,7 +50,7 @@ fn statistics(source: &mut SourceConnection<'_>) -> SourceResult<Statistics> {
 }
 
 /// A command's name as the manual writes it: `CLIENT LIST`.
-fn title(name: &str) -> String {
+pub(super) fn title(name: &str) -> String {
     shown(name).replace('|', " ").to_ascii_uppercase()
 }
 

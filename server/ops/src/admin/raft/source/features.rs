@@ -1,0 +1,160 @@
+//! Names the features of Redis 8.10 and later, and of Valkey 9.2 and later, that the source uses and that affect a migration.
+//!
+//! The sample of keys can miss a feature, and the statistics of commands begin at the source's last start. So both count, and so do the
+//! source's counters and settings.
+
+use std::collections::BTreeMap;
+
+use keyspace::rdb::NewerFeature;
+use resp::Frame;
+use storage::level;
+
+use super::Check;
+use super::connection::{Info, SourceResult, count};
+use super::report::listed;
+use super::usage::{statistics, title};
+
+/// The first versions with these features. The release candidates of Redis 8.12 have the version 8.11.
+const REDIS_8_10: (u32, u32) = (8, 9);
+const REDIS_8_12: (u32, u32) = (8, 11);
+const VALKEY_9_2: (u32, u32) = (9, 2);
+
+/// What shows that the source uses each feature.
+type Evidence = BTreeMap<NewerFeature, Vec<String>>;
+
+/// Whether the version in a field of INFO is `since` or later.
+fn is_at_least(info: &Info, field: &str, since: (u32, u32)) -> bool {
+    let version = || {
+        let mut numbers = info.get(field)?.split('.').map(|it| it.parse().ok());
+        Some((numbers.next()??, numbers.next()??))
+    };
+    version().is_some_and(|version| version >= since)
+}
+
+/// Valkey reports the Redis version 7.2, so it never counts as a newer Redis.
+fn is_redis(info: &Info, since: (u32, u32)) -> bool {
+    is_at_least(info, "redis_version", since)
+}
+
+/// How many keys may be sets with expiring members. Redis counts them together with the hashes that have expiring fields.
+pub(super) fn keys_with_expiring_elements(info: &Info) -> u64 {
+    let databases = info.fields().filter(|(name, _)| name.starts_with("db"));
+    match is_redis(info, REDIS_8_12) {
+        true => databases.fold(0, |sum, (_, it)| count(it, "subexpiry").saturating_add(sum)),
+        false => 0,
+    }
+}
+
+pub(super) fn features(check: &mut Check<'_>) -> SourceResult<()> {
+    let info = check.info()?;
+    if is_redis(&info, REDIS_8_10) {
+        compact_hashes(check, &info);
+    }
+    if is_redis(&info, REDIS_8_12) || is_at_least(&info, "valkey_version", VALKEY_9_2) {
+        let mut evidence = Evidence::new();
+        // A query that the source refuses must not hide what the others have found.
+        let asked = [
+            of_keys(check, &info, &mut evidence),
+            of_commands(check, &mut evidence),
+            match is_redis(&info, REDIS_8_12) {
+                true => of_settings(check, &mut evidence),
+                false => roles(check),
+            },
+        ];
+        report(check, &info, &evidence);
+        asked.into_iter().collect::<SourceResult<()>>()?;
+    }
+    check
+        .report
+        .otherwise_fine("found none of a newer Redis or Valkey that is missing here");
+    Ok(())
+}
+
+fn compact_hashes(check: &mut Check<'_>, info: &Info) {
+    let keys = info.number("hash_template_keys").unwrap_or(0);
+    if keys == 0 {
+        return;
+    }
+    if check.level() < level::REDIS_8_10 {
+        check.report.obstacle(
+            "writes of HIMPORT need a version that not all nodes here run yet",
+            "Finish the upgrade of this cluster, and check again.",
+        );
+    }
+    check.report.warning(
+        format!("compact hashes become ordinary hashes here: {keys}"),
+        "Allow for more memory and disk space than the source uses: each of these hashes stores the names of its fields.",
+    );
+}
+
+fn of_keys(check: &Check<'_>, info: &Info, evidence: &mut Evidence) -> SourceResult<()> {
+    for (feature, keys) in &check.newer_keys {
+        let found = format!("keys in the sample ({keys})");
+        evidence.entry(*feature).or_default().push(found);
+    }
+    if is_redis(info, REDIS_8_12)
+        && let keys @ 1.. = info.number("blessed_keys")?
+    {
+        let found = format!("keys ({keys})");
+        evidence.entry(NewerFeature::Bless).or_default().push(found);
+    }
+    Ok(())
+}
+
+fn of_commands(check: &mut Check<'_>, evidence: &mut Evidence) -> SourceResult<()> {
+    for (name, calls) in statistics(&mut check.source)? {
+        let words: Vec<_> = name.split('|').map(str::as_bytes).collect();
+        // INFO counts the blessed keys exactly, and the command that clears a key is in the statistics too.
+        let feature = NewerFeature::of_command(&words).filter(|it| *it != NewerFeature::Bless);
+        if let Some(feature) = feature.filter(|_| calls.all > calls.failed) {
+            let found = format!("{} ({})", title(&name), calls.all);
+            evidence.entry(feature).or_default().push(found);
+        }
+    }
+    Ok(())
+}
+
+/// With this setting, the next SETBIT creates a compressed bitmap.
+fn of_settings(check: &mut Check<'_>, evidence: &mut Evidence) -> SourceResult<()> {
+    const NAME: &str = "bitmap-default-roaring";
+    let reply = check.source.list(&["CONFIG", "GET", NAME])?;
+    if reply.get(1).and_then(Frame::as_str) == Some("yes") {
+        let found = evidence.entry(NewerFeature::CompressedBitmaps).or_default();
+        found.push(format!("{NAME} yes"));
+    }
+    Ok(())
+}
+
+/// Roles are not replicated, so nothing would report their loss later.
+fn roles(check: &mut Check<'_>) -> SourceResult<()> {
+    let roles = check.source.list(&["ACL", "ROLES"])?.len();
+    if roles > 0 {
+        check.report.warning(
+            format!("TinyKV does not support the ACL roles of Valkey 9.2: {roles}"),
+            "When you create a user here, give it the rules of its roles (ACL GETROLE) instead of role=.",
+        );
+    }
+    Ok(())
+}
+
+fn report(check: &mut Check<'_>, info: &Info, evidence: &Evidence) {
+    for (feature, found) in evidence {
+        check.report.obstacle(
+            format!(
+                "TinyKV does not support {feature}: {}",
+                listed(found.iter().cloned())
+            ),
+            format!("{}.", feature.advice()),
+        );
+    }
+    let (sets, keys) = (
+        NewerFeature::ExpiringMembers,
+        keys_with_expiring_elements(info),
+    );
+    if keys > 0 && !evidence.contains_key(&sets) {
+        check.report.unchecked(
+            format!("keys with expiring fields or members: {keys}. The source does not tell whether large sets are among them"),
+            format!("Make sure that all of them are hashes: TinyKV does not support {sets}."),
+        );
+    }
+}

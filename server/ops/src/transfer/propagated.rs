@@ -1,0 +1,61 @@
+//! Corrects the commands that Redis sends to replicas or writes to an append-only file, so that they have the effect here that they had
+//! on the primary.
+
+use commands::stream::drop_propagated_limit;
+use resp::Arguments;
+use storage::proto::store::JsonModule;
+
+/// The modules of Redis share one version number. This is the first one after those of Redis 8.8.
+const AFTER_REDIS_8_8: u32 = 80_900;
+
+/// Corrects one command. `module` tells the version of the server, if that is known.
+pub(super) fn correct(args: &mut Arguments<'_>, module: Option<JsonModule>) {
+    drop_propagated_limit(args);
+    if module.is_none_or(|it| it.version >= AFTER_REDIS_8_8) {
+        move_appended_timestamp(args);
+    }
+}
+
+/// Redis 8.10 appends the time to an increment that has none. After LABELS, a new series would take it for one more label.
+fn move_appended_timestamp(args: &mut [&[u8]]) {
+    let [name, _key, _value, options @ ..] = args else {
+        return;
+    };
+    if !name.eq_ignore_ascii_case(b"TS.INCRBY") && !name.eq_ignore_ascii_case(b"TS.DECRBY") {
+        return;
+    }
+    let time = options
+        .iter()
+        .position(|it| it.eq_ignore_ascii_case(b"TIMESTAMP"));
+    if time.is_some_and(|at| at + 2 == options.len()) {
+        options.rotate_right(2);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn corrected(command: &str, module: Option<JsonModule>) -> String {
+        let mut args: Arguments<'_> = command.split(' ').map(str::as_bytes).collect();
+        correct(&mut args, module);
+        String::from_utf8_lossy(&args.join(&b' ')).into_owned()
+    }
+
+    #[test]
+    fn the_time_that_redis_appends_does_not_become_a_label() {
+        let appended = "ts.decrby k 1 RETENTION 9 LABELS a b TIMESTAMP 5";
+        for module in [None, Some(JsonModule::redis(81_000))] {
+            let moved = "ts.decrby k 1 TIMESTAMP 5 RETENTION 9 LABELS a b";
+            assert_eq!(corrected(appended, module), moved);
+            for same in [
+                "TS.INCRBY k 1",
+                "TS.INCRBY k 1 TIMESTAMP 5 LABELS TIMESTAMP 6",
+                "TS.ADD k 1 1 LABELS TIMESTAMP 5",
+            ] {
+                assert_eq!(corrected(same, module), same);
+            }
+        }
+        assert_eq!(corrected(appended, Some(JsonModule::REDIS_8_8)), appended);
+    }
+}
