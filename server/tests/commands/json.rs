@@ -1,6 +1,6 @@
 //! JSON documents at each level, and what they cost a script.
 
-use storage::level::{EXACT_JSON, MODULES, OBSERVERS, SAFEGUARDS};
+use storage::level::{EXACT_JSON, MODULES, OBSERVERS, REDIS_8_10, SAFEGUARDS, SEARCH_PAGES};
 
 use super::script_work::Replica;
 
@@ -55,6 +55,53 @@ fn corrected_results_wait_for_their_level() {
             assert!(outcome.ends_with(end), "{row}: {outcome}");
         }
     }
+}
+
+#[test]
+fn expressions_wait_for_their_level() {
+    // A document, a command, a path, and parts of the older and the newer reply.
+    let table = r#"
+        [1,2] | GET | $.sum() | expected '.', '[' or the end at position 5 | [3.0]
+        [1,2] | GET | count($) | expected '.', '[' or the end at position 5 | [1]
+        [1,2] | DEL | $[?!@==1] | expected '@', '$', a number, a string, true, false or null | 1
+        [1,2] | DEL | $[?(@ in [2])] | 0 | 1
+        [1,2] | DEL | $[?(false)] | 2 | 0
+        [[],[]] | DEL | $[?(@>=@)] | 2 | 0
+        [1,2] | GET | $[:9223372036854775808] | a smaller number | [1,2]
+        {"a":{"b":1},"a~":2} | GET | $.a~ | [2] | ["b"]
+        {"a":{"b":1},"a~":2} | DEL | $.a~ | 1 | projection
+        {"a":1,"-$":{"a":2}} | GET | -$.a | 2 | [-1]"#;
+    const SCRIPT: &str = "local reply = redis.pcall(unpack(ARGV)) return type(reply) == 'table' and reply.err or reply";
+    let replicas = [SEARCH_PAGES, REDIS_8_10].map(Replica::at);
+    for row in table.trim().lines() {
+        let cells = Vec::from_iter(row.trim().split(" | "));
+        let command = [&format!("JSON.{}", cells[1]), "k", cells[2]];
+        for (replica, wanted) in replicas.iter().zip(&cells[3..]) {
+            for prefix in [&[][..], &["EVAL", SCRIPT, "0"]] {
+                replica.apply(&["JSON.SET", "k", "$", cells[0]]);
+                let reply = replica.apply(&[prefix, &command].concat());
+                let is_error = reply.starts_with("ERR") && wanted.len() > 8;
+                assert!(
+                    reply == *wanted || is_error && reply.contains(wanted),
+                    "{row}: {reply}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_script_pays_for_a_projection_on_a_cold_document() {
+    let replica = Replica::at(REDIS_8_10);
+    let numbers = format!("{:?}", Vec::from_iter(0..20_000));
+    replica.apply(&["JSON.SET", "k", "$", &numbers]);
+    assert!(replica.fuel("JSON.GET k $.length()") < 1_000);
+    let warm = replica.fuel("JSON.GET k $.sum()");
+    assert!(warm > 20_000);
+    replica.drop_all_from_memory();
+    assert_eq!(replica.fuel("JSON.GET k $.sum()"), warm);
+    replica.drop_all_from_memory();
+    assert_eq!(replica.apply(&["JSON.GET", "k", "$.avg()"]), "[9999.5]");
 }
 
 #[test]

@@ -99,10 +99,35 @@ fn documents_that_do_not_fit_in_memory_survive_the_leader() {
         cluster.leader(Some(leader));
         cluster.nodes[leader].start_again();
         for (number, document) in documents.iter().enumerate() {
+            let names = document["names"].as_object().expect("an object").len();
+            let counted = client.text(&["JSON.GET", &number.to_string(), "$.names.keys().count()"]);
+            assert_eq!(counted, format!("[{names}]"));
             assert_holds(client, &number.to_string(), document);
         }
     }
     cluster.wait_until_all_have_everything();
+}
+
+#[test]
+fn indexes_and_queries_accept_filters_but_no_projections() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), &[]);
+    let client = &mut server.client();
+    let mut say = |line: &str| {
+        let reply = client.call(&Vec::from_iter(line.split('|')));
+        format!("{:?}", reply.expect("a reply"))
+    };
+    let refusal = say("FT.CREATE|i|ON|JSON|SCHEMA|$.items.length()|AS|n|NUMERIC");
+    assert!(refusal.contains("Invalid JSONPath"), "{refusal}");
+    say("FT.CREATE|i|ON|JSON|SCHEMA|$.items[?(@.size in ['S','M'])].name|AS|name|TAG");
+    say(r#"JSON.SET|order|$|{"items":[{"name":"tea","size":"M"},{"name":"cake","size":"XL"}]}"#);
+    assert!(say("FT.SEARCH|i|@name:{tea}|NOCONTENT").contains("order"));
+    assert!(!say("FT.SEARCH|i|@name:{cake}|NOCONTENT").contains("order"));
+    let found = say("FT.SEARCH|i|*|RETURN|2|$.items[?(@.size size 2)].name|$.items.length()");
+    assert!(
+        found.contains("cake") && !found.contains("length"),
+        "{found}"
+    );
 }
 
 #[test]

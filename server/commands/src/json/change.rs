@@ -188,7 +188,7 @@ impl<'a> EachMatch<'a> {
         }
         Ok(Results {
             each,
-            is_legacy: path::is_legacy(self.path),
+            is_legacy: path::is_legacy(self.path, self.rules),
             part_in_array,
         })
     }
@@ -239,7 +239,8 @@ impl<'a> EachMatch<'a> {
             let (first, last) = (ways.get(0), ways.get(ways.len() - 1));
             is_array(root, &first[..path::common_len(first, last)])
         };
-        let replies_one = is_trial && self.is_deepest_first() && path::is_legacy(self.path);
+        let replies_one =
+            is_trial && self.is_deepest_first() && path::is_legacy(self.path, self.rules);
         let replied = replies_one.then(|| last_in_redis(root, &ways)).flatten();
         Ok(Checked {
             ways,

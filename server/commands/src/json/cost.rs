@@ -4,7 +4,7 @@ use keyspace::dataset::View;
 use keyspace::types::json::Json;
 use resp::Protocol;
 
-use super::path::Path;
+use super::path::Query;
 use super::read::Options;
 use super::{ROOT, Rules, meter};
 use crate::args::Args;
@@ -29,7 +29,7 @@ fn of_paths<'a>(
         };
         rules.meter.allow_for_key(key, root);
         steps += path.len() as u64;
-        let selected = Path::parse(path, &rules)?.select(root, &rules, &mut |value, _| {
+        let selected = Query::parse(path, &rules)?.for_each(root, &rules, |value| {
             let of_match = each(nth, value);
             steps += of_match;
             rules.meter.work(of_match as usize)

@@ -1,11 +1,11 @@
-//! The matches of a read. A few matches are kept in memory. If there are many, the path is followed again instead.
+//! The matches of a read, or the values of its projection. A few matches are kept in memory. If there are many, the path is followed again instead.
 
 use keyspace::dataset::Object;
 use keyspace::types::json::Json;
 use resp::Writer;
 use smallvec::SmallVec;
 
-use super::path::Path;
+use super::path::{Item, Path, Query};
 use super::{Rules, document};
 use crate::context::ReadContext;
 use crate::error::CommandResult;
@@ -16,12 +16,24 @@ const MAX_KEPT: usize = 1 << 16;
 /// The memory of one kept match.
 pub(super) const BYTES_OF_MATCH: usize = 24;
 
+/// The parser of a command, which decides whether it accepts projections.
+pub(super) type Parse = for<'a> fn(&'a [u8], &Rules) -> CommandResult<Query<'a>>;
+
+/// The parser of the commands that refuse projections.
+pub(super) fn only_path<'a>(text: &'a [u8], rules: &Rules) -> CommandResult<Query<'a>> {
+    Path::parse(text, rules).map(Query::Path)
+}
+
 /// The matches of one path in one document.
 pub(super) struct Found<'d> {
     root: Json<'d>,
     path: &'d [u8],
     kept: SmallVec<[Json<'d>; 2]>,
+    /// The values of a projection, in place of `kept`.
+    computed: Vec<Item<'d>>,
     pub(super) count: usize,
+    /// See [`Query::is_legacy`].
+    pub(super) is_legacy: bool,
 }
 
 impl<'d> Found<'d> {
@@ -31,55 +43,71 @@ impl<'d> Found<'d> {
         ctx: &ReadContext<'_>,
         rules: &Rules,
         object: &'d Object<'_>,
-        (path, text): (&Path<'_>, &'d [u8]),
+        (query, text): (&Query<'_>, &'d [u8]),
     ) -> CommandResult<Option<Self>> {
         let root = document(object)?;
-        if root.is_paged() && !path.is_static() && ctx.defers(object.all_work()) {
+        let is_static = matches!(query, Query::Path(path) if path.is_static());
+        if root.is_paged() && !is_static && ctx.defers(object.all_work()) {
             return Ok(None);
         }
-        let (mut kept, mut count) = (SmallVec::new(), 0);
-        path.select(root, rules, &mut |value, _| {
-            count += 1;
-            if count <= MAX_KEPT {
-                kept.push(value);
+        let (mut kept, mut computed, mut count) = (SmallVec::new(), Vec::new(), 0);
+        match query {
+            Query::Path(path) => {
+                path.select(root, rules, &mut |value, _| {
+                    count += 1;
+                    if count <= MAX_KEPT {
+                        kept.push(value);
+                    }
+                    Ok(())
+                })?;
             }
-            Ok(())
-        })?;
+            Query::Projection(projection) => {
+                (computed, _) = projection.compute(root, rules)?;
+                count = computed.len();
+            }
+        }
         let found = Self {
             root,
             path: text,
             kept,
+            computed,
             count,
+            is_legacy: query.is_legacy(),
         };
         let is_deferred =
             found.first().is_some_and(Json::is_paged) && ctx.defers(object.all_work());
         Ok((!is_deferred).then_some(found))
     }
 
-    /// Like [`Self::of`], for a command with one key and one path.
+    /// Like [`Self::of`], for a command with one key and one path. `parse` is [`Query::parse`] or [`only_path`].
     pub(super) fn of_only(
         ctx: &ReadContext<'_>,
         rules: &Rules,
         object: &'d Object<'_>,
-        text: &'d [u8],
+        (parse, text): (Parse, &'d [u8]),
     ) -> CommandResult<Option<Self>> {
         rules.meter.allow_for(document(object)?);
-        Self::of(ctx, rules, object, (&Path::parse(text, rules)?, text))
+        Self::of(ctx, rules, object, (&parse(text, rules)?, text))
     }
 
+    /// The first match of a path.
     pub(super) fn first(&self) -> Option<Json<'d>> {
         self.kept.first().copied()
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.kept.len() * BYTES_OF_MATCH
+        let computed = self.computed.iter().map(Item::memory_bytes);
+        self.kept.len() * BYTES_OF_MATCH + computed.sum::<usize>()
     }
 
     pub(super) fn for_each(
         &self,
         rules: &Rules,
-        mut visit: impl FnMut(Json<'d>) -> CommandResult,
+        mut visit: impl FnMut(Json<'_>) -> CommandResult,
     ) -> CommandResult {
+        if !self.computed.is_empty() {
+            return self.computed.iter().map(Item::json).try_for_each(visit);
+        }
         if self.count == self.kept.len() {
             return self.kept.iter().copied().try_for_each(visit);
         }
@@ -95,7 +123,7 @@ impl<'d> Found<'d> {
         &self,
         rules: &Rules,
         out: &mut Writer<'_>,
-        write: impl Fn(Json<'d>, &mut Writer<'_>),
+        write: impl Fn(Json<'_>, &mut Writer<'_>),
     ) -> CommandResult {
         let start = out.mark();
         out.array(self.count);

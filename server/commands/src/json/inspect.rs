@@ -6,8 +6,8 @@
 use keyspace::types::json::{Json, JsonValue, Number, Shape};
 use resp::{Protocol, Writer};
 
-use super::found::Found;
-use super::path::{self, clamp};
+use super::found::{Found, only_path};
+use super::path::{self, NOT_A_PATH, Query, clamp};
 use super::{NO_KEY, NO_PATH, NOT_A_STRING_VALUE, NOT_AN_ARRAY, Rules, integer, refusal};
 use crate::args::Args;
 use crate::context::ReadContext;
@@ -32,6 +32,8 @@ struct Question<'a> {
     path: &'a [u8],
     /// The command reads the whole contents of each match.
     reads_contents: bool,
+    /// The command refuses a projection in the legacy form even if the key is missing.
+    checks_legacy_first: bool,
 }
 
 impl<'a> Question<'a> {
@@ -42,6 +44,7 @@ impl<'a> Question<'a> {
             key,
             path,
             reads_contents: false,
+            checks_legacy_first: false,
         })
     }
 }
@@ -62,15 +65,20 @@ fn answer(
             Ok(())
         }
     };
+    let rules = Rules::of_read(ctx);
     let Some(object) = ctx.view.lookup(key)? else {
         let [newer, legacy] = lacks.key;
-        return refuse(if path::is_legacy(path) { legacy } else { newer }, out);
+        let is_projection = || matches!(Query::parse(path, &rules), Ok(Query::Projection(_)));
+        return match path::is_legacy(path, &rules) {
+            true if question.checks_legacy_first && is_projection() => Err(NOT_A_PATH),
+            true => refuse(legacy, out),
+            false => refuse(newer, out),
+        };
     };
-    let rules = Rules::of_read(ctx);
-    let Some(found) = Found::of_only(ctx, &rules, &object, path)? else {
+    let Some(found) = Found::of_only(ctx, &rules, &object, (only_path, path))? else {
         return Ok(());
     };
-    if path::is_legacy(path) {
+    if found.is_legacy {
         return match found.first() {
             Some(first) => write(first, out).ok_or(lacks.right_type),
             None => refuse(lacks.value, out),
@@ -99,7 +107,8 @@ pub(super) fn type_of(
     if out.protocol() == Protocol::Resp3 {
         out.array(1);
     }
-    let question = Question::parse(ctx, args)?;
+    let mut question = Question::parse(ctx, args)?;
+    question.checks_legacy_first = true;
     answer(ctx, question, lacks, out, |value, out| {
         out.bulk(match value.shape() {
             Shape::Null => b"null",
@@ -178,6 +187,7 @@ pub(super) fn arrindex(
         key,
         path,
         reads_contents: true,
+        checks_legacy_first: false,
     };
     answer(ctx, question, lacks, out, |array, out| {
         (array.shape() == Shape::Array).then(|| {
@@ -220,7 +230,8 @@ pub(super) fn objkeys(
         value: None,
         right_type: NOT_AN_OBJECT,
     };
-    let question = Question::parse(ctx, args)?;
+    let mut question = Question::parse(ctx, args)?;
+    question.checks_legacy_first = true;
     answer(ctx, question, lacks, out, |value, out| {
         (value.shape() == Shape::Object).then(|| {
             out.array(value.len());

@@ -125,6 +125,16 @@ impl Meter {
         self.held_bytes.set(self.held_bytes.get() - bytes);
     }
 
+    /// The memory that is held now.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.held_bytes.get()
+    }
+
+    /// Undoes each [`Self::hold`] since [`Self::held_bytes`] returned `bytes`.
+    pub(super) fn release_to(&self, bytes: usize) {
+        self.held_bytes.set(bytes);
+    }
+
     /// Counts memory that stays.
     pub(super) fn store(&self, bytes: usize) -> CommandResult {
         add(&self.stored_bytes, bytes);

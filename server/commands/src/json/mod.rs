@@ -23,6 +23,7 @@ use std::collections::BTreeSet;
 
 use keyspace::dataset::Object;
 use keyspace::types::json::{Json, JsonError, MAX_BYTES, MAX_DEPTH, Number, Shape};
+use storage::level::Level;
 
 use self::editor::{Editor, Log};
 use self::path::Ways;
@@ -269,25 +270,36 @@ fn check_number_arrays(root: Json<'_>, ways: &Ways, rules: &Rules) -> CommandRes
 }
 
 /// Checks a path for a search index.
-pub(crate) fn check_path(path: &[u8]) -> CommandResult {
-    path::Path::parse(path, &Rules::default()).map(drop)
+pub(crate) fn check_path(ctx: &WriteContext<'_, '_>, path: &[u8]) -> CommandResult {
+    let mut rules = Rules::of_search(ctx.txn.level());
+    rules.is_copied = ctx.txn.suspends_expiry();
+    path::Path::parse(path, &rules).map(drop)
 }
 
 /// Calls `visit` with each match of a path, for a search index. Returns the fuel used, or `None` if `max_steps` were too few.
+///
+/// As in Redis, a projection has no matches.
 pub(crate) fn for_each_match<'d>(
+    level: Level,
     root: Json<'d>,
     path: &[u8],
     max_steps: usize,
     mut visit: impl FnMut(Json<'d>) -> CommandResult,
 ) -> CommandResult<Option<usize>> {
-    let mut rules = Rules::default();
+    let mut rules = Rules::of_search(level);
+    // An index from before the level may have a name that ends with a tilde.
+    rules.is_copied = true;
     // Otherwise the limits of all paths come first, and more fuel would not help.
     let is_limited = max_steps < meter::FREE_SEARCH_STEPS + path::budget(root);
     if is_limited {
         rules.meter.max_steps = max_steps;
     }
     rules.meter.allow_for(root);
-    match path::Path::parse(path, &rules)?.select(root, &rules, &mut |found, _| visit(found)) {
+    let path = match path::Path::parse(path, &rules) {
+        Err(error) if error.to_string() == path::NOT_A_PATH.to_string() => return Ok(Some(0)),
+        parsed => parsed?,
+    };
+    match path.select(root, &rules, &mut |found, _| visit(found)) {
         Ok(steps) => Ok(Some(rules.meter.steps().max(steps as usize))),
         Err(error) if is_limited && error.to_string() == path::too_much_work().to_string() => {
             Ok(None)

@@ -6,8 +6,8 @@ use keyspace::types::json::{self, Json, Number, Printer, Shape, Style};
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
-use super::found::{BYTES_OF_MATCH, Found};
-use super::path::{self, Path};
+use super::found::{BYTES_OF_MATCH, Found, Parse, only_path};
+use super::path::{self, Query};
 use super::{NO_PATH, ROOT, Rules, document};
 use crate::args::Args;
 use crate::context::ReadContext;
@@ -89,7 +89,7 @@ pub(super) fn get(
     }
     let (mut matches, mut count) = (SmallVec::<[_; 1]>::new(), 0);
     for text in &options.paths {
-        let Some(found) = Found::of(ctx, rules, &object, (&Path::parse(text, rules)?, text))?
+        let Some(found) = Found::of(ctx, rules, &object, (&Query::parse(text, rules)?, text))?
         else {
             return Ok(());
         };
@@ -104,8 +104,12 @@ pub(super) fn get(
         return write_expanded(&matches, options.format, rules, out);
     }
     // If one path is not a legacy path, all paths get the reply form of `$`.
-    let is_legacy = options.paths.iter().all(|text| path::is_legacy(text));
-    if is_legacy && matches.iter().any(|(_, found)| found.count == 0) {
+    let is_legacy = options
+        .paths
+        .iter()
+        .all(|text| path::is_legacy(text, rules));
+    let is_missing = |found: &Found<'_>| found.is_legacy && found.count == 0;
+    if is_legacy && matches.iter().any(|(_, found)| is_missing(found)) {
         return Err(NO_PATH);
     }
     out.bulk(
@@ -126,7 +130,7 @@ type OfPath<'d> = (&'d [u8], Found<'d>);
 struct Text<'a> {
     rules: &'a Rules,
     style: Style<'a>,
-    /// Only the first match of each path counts.
+    /// Only the first match of each path counts. A projection has none, and is printed whole.
     is_legacy: bool,
 }
 
@@ -244,7 +248,7 @@ pub(super) fn mget(
     let keys = args.several(args.remaining() - 1)?;
     let (text, rules) = (args.bytes()?, &Rules::of_read(ctx));
     // As in Redis, a wrong path and a key of another type give null.
-    let path = Path::parse(text, rules).ok();
+    let path = Query::parse(text, rules).ok();
     let start = out.mark();
     out.array(keys.len());
     for key in keys {
@@ -261,14 +265,14 @@ pub(super) fn mget(
         let Some(found) = Found::of(ctx, rules, &object, (path, text))? else {
             return Ok(());
         };
-        if path.is_legacy && found.count == 0 {
+        if path.is_legacy() && found.count == 0 {
             out.null();
             continue;
         }
         let form = Text {
             rules,
             style: Style::default(),
-            is_legacy: path.is_legacy,
+            is_legacy: path.is_legacy(),
         };
         out.bulk(&form.of(&[(text, found)])?);
         rules.meter.check_reply(out.since(start).len())?;
@@ -276,24 +280,25 @@ pub(super) fn mget(
     Ok(())
 }
 
-/// Takes `key [path]`, and replies for each match, or for the first match of a legacy path. `write_missing` gets the path.
+/// Takes `key [path]`, and replies for each match, or for the first match of a legacy path. `write_missing` is told which it is.
 fn write_each(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
+    parse: Parse,
     write: fn(Json<'_>, &mut Writer<'_>),
-    write_missing: fn(&[u8], &mut Writer<'_>),
+    write_missing: fn(bool, &mut Writer<'_>),
 ) -> CommandResult {
     let rules = Rules::of_read(ctx);
     let (key, path) = rules.key_and_path(args)?;
     let Some(object) = ctx.view.lookup(key)? else {
-        write_missing(path, out);
+        write_missing(path::is_legacy(path, &rules), out);
         return Ok(());
     };
-    let Some(found) = Found::of_only(ctx, &rules, &object, path)? else {
+    let Some(found) = Found::of_only(ctx, &rules, &object, (parse, path))? else {
         return Ok(());
     };
-    if path::is_legacy(path) {
+    if found.is_legacy {
         write(found.first().ok_or(NO_PATH)?, out);
         return Ok(());
     }
@@ -307,7 +312,8 @@ pub(super) fn resp(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    write_each(ctx, args, out, write_resp, |_, out| out.null())
+    let parse: Parse = |text, rules| Query::parse(text, rules);
+    write_each(ctx, args, out, parse, write_resp, |_, out| out.null())
 }
 
 fn write_resp(value: Json<'_>, out: &mut Writer<'_>) {
@@ -368,8 +374,9 @@ pub(super) fn debug(
         ctx,
         args,
         out,
+        only_path,
         |value, out| out.integer(value.bytes() as i64),
-        |path, out| match path::is_legacy(path) {
+        |is_legacy, out| match is_legacy {
             true => out.integer(0),
             false => out.array(0),
         },

@@ -6,7 +6,7 @@
 
 use keyspace::dataset::View;
 use keyspace::types::json::{ALTERED, JsonValue, Precision};
-use storage::level::{BOUNDED_COMMANDS, EXACT_JSON};
+use storage::level::{BOUNDED_COMMANDS, EXACT_JSON, Level, NEWEST, REDIS_8_10};
 use storage::proto::store::JsonModule;
 
 use super::meter::Meter;
@@ -21,6 +21,8 @@ pub(super) const V2_4: u32 = 20_400;
 pub(super) const V8_4: u32 = 80_400;
 pub(super) const V8_6: u32 = 80_600;
 pub(super) const V8_8: u32 = JsonModule::REDIS_8_8.version;
+/// The release candidates of 8.10 have the versions 8.9.x.
+const V8_10: u32 = 80_900;
 
 /// For each series before 8.4, the first release without the [bugs in paths](Rules::has_path_faults).
 const WITHOUT_PATH_FAULTS: [u32; 5] = [20_417, 20_621, 20_814, 80_002, 80_201];
@@ -35,6 +37,8 @@ const BYTES_OF_ROUNDED: usize = 18;
 pub struct Rules {
     /// False below [`EXACT_JSON`].
     pub(super) is_exact: bool,
+    /// Paths have the grammar and the results of Redis 8.10. False below [`REDIS_8_10`], and for the writes of other modules.
+    pub(super) has_expressions: bool,
     /// Another server has accepted the command.
     pub(super) is_copied: bool,
     /// That server's module, if it is known.
@@ -45,14 +49,15 @@ pub struct Rules {
 /// The rules for a client at the newest level, with no limit on memory.
 impl Default for Rules {
     fn default() -> Self {
-        Self::of_client(true, Meter::new(Budget::new(usize::MAX), true))
+        Self::of_search(NEWEST)
     }
 }
 
 impl Rules {
-    fn of_client(is_exact: bool, meter: Meter) -> Self {
+    fn of_client(level: Level, is_exact: bool, meter: Meter) -> Self {
         Self {
             is_exact,
+            has_expressions: level >= REDIS_8_10,
             is_copied: false,
             module: None,
             meter,
@@ -61,13 +66,15 @@ impl Rules {
 
     pub(super) fn of_read(ctx: &ReadContext<'_>) -> Self {
         let meter = Meter::new(Budget::of(&ctx.view), ctx.may_answer_as(BOUNDED_COMMANDS));
-        Self::of_client(ctx.may_answer_as(EXACT_JSON), meter)
+        let level = ctx.view.dataset().level();
+        Self::of_client(level, ctx.may_answer_as(EXACT_JSON), meter)
     }
 
     /// The rules for estimating a command's cost in a script.
     pub(super) fn of_estimate(view: &View<'_>) -> Self {
         let level = view.dataset().level();
         Self::of_client(
+            level,
             level >= EXACT_JSON,
             Meter::new(Budget::of(view), level >= BOUNDED_COMMANDS),
         )
@@ -75,12 +82,20 @@ impl Rules {
 
     pub(super) fn of_write(ctx: &WriteContext<'_, '_>) -> Self {
         let level = ctx.txn.level();
+        let module = ctx.txn.json_module().filter(|_| level >= EXACT_JSON);
+        let is_new = |module: JsonModule| !module.is_of_valkey && module.version >= V8_10;
         Self {
             is_exact: level >= EXACT_JSON,
+            has_expressions: level >= REDIS_8_10 && module.is_none_or(is_new),
             is_copied: ctx.txn.suspends_expiry(),
-            module: ctx.txn.json_module().filter(|_| level >= EXACT_JSON),
+            module,
             meter: Meter::new(Budget::of_txn(ctx.txn), level >= BOUNDED_COMMANDS),
         }
+    }
+
+    /// The rules for the paths of search indexes and queries. The search has its own limit on memory.
+    pub(super) fn of_search(level: Level) -> Self {
+        Self::of_client(level, true, Meter::new(Budget::new(usize::MAX), true))
     }
 
     /// A copy of the rules without limits, for work that is already counted.
@@ -99,6 +114,11 @@ impl Rules {
     /// Whether a RedisJSON of any version has executed the command.
     pub(super) fn is_redis(&self) -> bool {
         self.module.is_some_and(|module| !module.is_of_valkey)
+    }
+
+    /// Whether RedisJSON 8.10 or later has executed the command, and the level allows following its rules.
+    pub(super) fn is_redis_8_10(&self) -> bool {
+        self.has_expressions && self.is_redis()
     }
 
     pub(super) fn is_redis_before(&self, version: u32) -> bool {

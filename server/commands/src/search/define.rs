@@ -144,7 +144,7 @@ fn check(ctx: &WriteContext<'_, '_>, arguments: &[&[u8]]) -> CommandResult<Schem
                 error.to_string().as_bytes(),
             ])
         };
-        json::check_path(&field.path).map_err(invalid)?;
+        json::check_path(ctx, &field.path).map_err(invalid)?;
     }
     Ok(schema)
 }

@@ -91,7 +91,8 @@ impl<'d> KeyDocument<'d> {
         let (mut found, mut left) = (Vec::new(), MAX_VALUES);
         let max_steps = usize::try_from(self.work.left_ns() / STEP_NS).unwrap_or(usize::MAX);
         let add = |it| count(&mut left).map(|()| found.push(it));
-        let steps = json::for_each_match(root, path, max_steps, add).map_err(of_command)?;
+        let level = self.view.dataset().level();
+        let steps = json::for_each_match(level, root, path, max_steps, add).map_err(of_command)?;
         self.work
             .spend(steps.map_or(u64::MAX, |it| it as u64 * STEP_NS))?;
         match path {

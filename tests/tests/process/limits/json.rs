@@ -53,6 +53,17 @@ pub(super) const CASES: &[Case] = &[
             MEMORY,
         ),
     ],
+    // Values that expressions compute.
+    &[
+        Works(r#"JSON.SET k $ {"s":"<4000000|x>","a":[<500000|1,>1],"o":{<500000|"%":0,>"":0}}"#),
+        Refused("JSON.GET k concat(<10|$.s,>$.s); JSON.DEL k $[?(concat(<10|$.s,>$.s))]"),
+        Refused(r#"JSON.GET k $.o.keys(); JSON.RESP k $.a.append($[<10|"s",>"s"])"#),
+        Refused("JSON.GET k <20|$.a.append(%) >; JSON.MGET <20|k > $.s.concat($.s)"),
+        Fails("JSON.GET k $.a[?(2~in~$.a)]", SEARCH),
+        Fails("JSON.DEL k $[?($.a~subsetof~$.o.*.append(1))]", SEARCH),
+        Fails("JSON.GET k <10000|$.a.sum() >", SEARCH),
+        Works("JSON.GET k $.a[?(@!=avg($.a))] $.a.stddev() $.o.length()"),
+    ],
     // Searches.
     &[
         Works(r#"JSON.SET k $ ["<100000|x>"]"#),

@@ -11,6 +11,7 @@ const VALKEY: &str = "module:name=json,ver=10002,api=1";
 const REDIS_STACK: &str = "module:name=bf,ver=20805\r\nmodule:name=ReJSON,ver=20809,api=1";
 const MENDED_STACK: &str = "module:name=ReJSON,ver=20816,api=1";
 const REDIS_8_8: &str = "module:name=ReJSON,ver=80800,api=1";
+const REDIS_8_10: &str = "module:name=ReJSON,ver=81000,api=1";
 
 /// The lines of a table, each with a document, a write to the key `k`, and a result.
 fn rows(table: &str) -> impl Iterator<Item = [&str; 3]> {
@@ -97,7 +98,25 @@ fn a_copy_of_redis_follows_the_rules_of_its_version() {
         REDIS_8_8,
         r#"
         {"tea":1} | DEL k $.tea | (nil)
+        {"a~":1,"b":2} | DEL k $.a~ | {"b":2}
+        [{"n":1},2] | DEL k $[?(false)].n | [{},2]
         ["É"] | DEL k $[?(@=~"(?i)é")] | stop: beyond ASCII"#,
+    );
+}
+
+#[test]
+fn a_copy_of_redis_8_10_selects_what_its_primary_has_selected() {
+    assert_copies(
+        REDIS_8_10,
+        r#"
+        [1,2,3] | DEL k $[?(@in[1,3])] | [2]
+        [[1],[2,3],"ab"] | SET k $[?!length(@)==2] 0 | [0,[2,3],"ab"]
+        ["7","d"] | DEL k $[?(@=~"\\d")] | ["d"]
+        ["(",1] | DEL k $[?(@=~"("||@==1)] | ["("]
+        [{"a":1},2] | DEL k $[?(@.keys().first()=="a"||@==2)] | [{"a":1}]
+        [[1e308],"x"] | DEL k $[?(@[0]*9-@[0]*9==5)] | ["x"]
+        [{"a":1,"b":1},2] | DEL k $[?(@.a==@.b&&@.a)] | [2]
+        {"a":[1,2],"n":1} | DEL k $.a[?(@!=$.n)] | stop: a number in an array"#,
     );
 }
 

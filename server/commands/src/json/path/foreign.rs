@@ -65,6 +65,18 @@ impl Filter<'_> {
     }
 }
 
+impl Term<'_> {
+    /// Whether the term is a path that cannot match an element of an array.
+    pub(super) fn selects_no_element(&self) -> bool {
+        let is_name = |step: &Step<'_>| matches!(step, Step::Name(_) | Step::Names(_));
+        match self {
+            Self::Current(steps) => steps.last().is_some_and(is_name),
+            Self::Root(steps) => steps.last().is_none_or(is_name),
+            _ => false,
+        }
+    }
+}
+
 impl Ways {
     /// RedisJSON drops nested matches by comparing their paths as texts, and may drop too many. `self` must hold outermost ways.
     pub(in crate::json) fn check_prefixes(&self, root: Json<'_>, rules: &Rules) -> CommandResult {

@@ -8,23 +8,44 @@
 //! | `[?(filter)]` | the children that pass a filter |
 //! | `..` before another step | the value and all values below it |
 //!
+//! From [`REDIS_8_10`](storage::level::REDIS_8_10) on, filters have *expressions*: arithmetic, functions, more operators and more literals.
+//! An expression in the place of a path is a *projection*.
+//!
+//! | module | what it holds |
+//! |---|---|
+//! | `parse`, `expression` | the grammar of steps; of filters and terms |
+//! | `select`, `ways`, `query` | following a path; the places of its matches; projections |
+//! | `filter`, `pattern` | conditions; regular expressions |
+//! | `operand`, `function`, `arithmetic` | the results of terms; functions; calculations |
+//! | `foreign` | paths that another server has followed |
+//!
 //! All replicas must select the same values and refuse the same paths. So work is counted, not timed, and the grammar and the limits here
 //! change only with a [level](storage::level).
 
+mod arithmetic;
+mod expression;
 mod filter;
 mod foreign;
+mod function;
+mod operand;
 mod parse;
 mod pattern;
+mod query;
 mod select;
 #[cfg(test)]
 mod tests;
 mod ways;
 
 use std::borrow::Cow;
+use std::rc::Rc;
 
 use keyspace::types::json::JsonValue;
 use smallvec::SmallVec;
 
+use self::function::Function;
+pub(super) use self::operand::Item;
+pub(super) use self::parse::{NOT_A_PATH, is_legacy};
+pub use self::query::{Projection, Query};
 pub(super) use self::select::{STEPS_PER_BYTE, budget, clamp, too_much_work};
 pub(super) use self::ways::{Child, NamedWay, Way, Ways, children_on, common_len};
 
@@ -57,7 +78,9 @@ enum Filter<'a> {
     Any(Vec<Filter<'a>>),
     /// `&&`
     All(Vec<Filter<'a>>),
-    /// The term has a value, even if that is `false`.
+    /// `!`
+    Not(Box<Filter<'a>>),
+    /// The term has a value. A `false` in the document counts, but not a literal or computed one.
     Exists(Term<'a>),
     Compare(Term<'a>, Operator, Term<'a>),
 }
@@ -68,7 +91,18 @@ enum Term<'a> {
     Current(Box<[Step<'a>]>),
     /// A path from `$`.
     Root(Box<[Step<'a>]>),
-    Literal(JsonValue),
+    Literal(Rc<JsonValue>),
+    /// A term, and the functions that are applied to it in turn. `a * b + c` is such a chain too.
+    Calls(Box<Term<'a>>, Vec<Call<'a>>),
+    /// A term without `@`, whose result is the same for all values that a filter tests. The number identifies it within its path.
+    Invariant(usize, Box<Term<'a>>),
+}
+
+#[derive(Debug, PartialEq)]
+struct Call<'a> {
+    function: Function,
+    /// The arguments after the first, which is the result so far.
+    arguments: Vec<Term<'a>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,11 +114,13 @@ enum Operator {
     Greater,
     GreaterOrEqual,
     Matches,
-}
-
-/// Whether a path is a legacy path. `$name` is one: it names the member `$name`.
-pub(super) fn is_legacy(text: &[u8]) -> bool {
-    !matches!(text, [b'$'] | [b'$', b'.' | b'[', ..])
+    In,
+    NotIn,
+    SubsetOf,
+    AnyOf,
+    NoneOf,
+    Size,
+    Empty,
 }
 
 /// Whether a path names the whole document.

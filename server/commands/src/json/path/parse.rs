@@ -1,10 +1,13 @@
 //! Parses the text of a path into steps. Spaces are allowed between any two tokens.
+//!
+//! The grammar with expressions is that of Redis 8.10. It rejects a few older paths, such as `$.a~b` and `$[?(@size>1)]`. These keep their
+//! meaning, because the older grammar gets each text that the newer one rejects.
 
 use std::borrow::Cow;
 
-use keyspace::types::json::{JsonValue, Number, Shape};
+use keyspace::types::json::Number;
 
-use super::{Filter, Operator, Path, Step, Steps, Term, is_legacy};
+use super::{Path, Projection, Query, Step, Steps, Term};
 use crate::error::{CommandError, CommandResult};
 use crate::json::rules::Rules;
 
@@ -14,74 +17,148 @@ const MAX_PATH_BYTES: usize = 1 << 20;
 /// The deepest nesting of filters and brackets. It bounds the parser's recursion.
 const MAX_NESTING: usize = 32;
 
-/// The most conditions and brackets in all filters. Each takes a hundred times the memory of its text.
-const MAX_CONDITIONS: usize = 1 << 16;
+/// The most conditions, brackets, operators, calls, arguments and elements of literals. Each takes a hundred times the memory of its text.
+const MAX_PARTS: usize = 1 << 16;
 
-/// Operators of two characters come first.
-const OPERATORS: [(&str, Operator); 7] = [
-    ("==", Operator::Equal),
-    ("!=", Operator::NotEqual),
-    ("<=", Operator::LessOrEqual),
-    (">=", Operator::GreaterOrEqual),
-    ("=~", Operator::Matches),
-    ("<", Operator::Less),
-    (">", Operator::Greater),
-];
+/// The error of the commands that need places in a document.
+pub(in crate::json) const NOT_A_PATH: CommandError = CommandError::of_text(
+    "ERR computed/projection expressions are only supported by JSON.GET/JSON.MGET/JSON.RESP",
+);
 
-impl<'a> Path<'a> {
-    /// Parses a path. The error gives the position and the expected token.
-    pub fn parse(text: &'a [u8], rules: &Rules) -> CommandResult<Self> {
-        let path = Self::read(
-            text,
-            if rules.meter.is_on {
-                MAX_CONDITIONS
-            } else {
-                usize::MAX
+/// The variant of the syntax.
+#[derive(Clone, Copy)]
+pub(super) struct Grammar {
+    pub(super) has_expressions: bool,
+    /// A string after `=~` is read like any other, so a backslash for the pattern must be doubled.
+    pub(super) unescapes_patterns: bool,
+    max_parts: usize,
+}
+
+impl Grammar {
+    fn of(rules: &Rules) -> Self {
+        Self {
+            has_expressions: rules.has_expressions,
+            unescapes_patterns: rules.is_redis_8_10(),
+            max_parts: match rules.meter.is_on {
+                true => MAX_PARTS,
+                false => usize::MAX,
             },
-        )?;
-        if rules.module.is_some() {
-            path.check_foreign(text, rules)?;
         }
-        Ok(path)
     }
 
-    fn read(text: &'a [u8], conditions_left: usize) -> CommandResult<Self> {
+    fn older(self) -> Self {
+        Self {
+            has_expressions: false,
+            unescapes_patterns: false,
+            ..self
+        }
+    }
+
+    fn read(self, text: &[u8]) -> CommandResult<Query<'_>> {
         if text.len() > MAX_PATH_BYTES {
             return Err(CommandError::reply("ERR a JSON path may have at most 1 MB"));
         }
         let mut parser = Parser {
             rest: text,
+            grammar: self,
             len: text.len(),
             nesting: 0,
-            conditions_left,
+            parts: 0,
         };
         if !text.is_ascii() && str::from_utf8(text).is_err() {
             return Err(parser.expected("UTF-8"));
         }
-        let is_legacy = is_legacy(text);
-        let mut steps = Steps::new();
-        match text {
-            b"." => return Ok(Self { steps, is_legacy }),
-            [b'$', rest @ ..] if !is_legacy => parser.rest = rest,
-            [b'.', ..] => {}
-            _ => steps.push(parser.after_dot()?),
-        }
-        parser.steps(&mut steps)?;
+        let query = parser.query()?;
         match parser.peek() {
-            None => Ok(Self { steps, is_legacy }),
+            None => Ok(query),
+            Some(_) if self.has_expressions => {
+                Err(parser.expected("a step, an operator or the end"))
+            }
             Some(_) => Err(parser.expected("'.', '[' or the end")),
         }
     }
 }
 
+impl<'a> Query<'a> {
+    /// Parses a path or a projection. The error gives the position and the expected token.
+    #[inline]
+    pub fn parse(text: &'a [u8], rules: &Rules) -> CommandResult<Self> {
+        let grammar = Grammar::of(rules);
+        match grammar.read(text) {
+            Err(error) if grammar.has_expressions => grammar.older().read(text).or(Err(error)),
+            read => read,
+        }
+    }
+}
+
+impl<'a> Path<'a> {
+    /// Parses a path, and refuses a projection.
+    pub fn parse(text: &'a [u8], rules: &Rules) -> CommandResult<Self> {
+        let path = match Query::parse(text, rules)? {
+            Query::Path(path) => path,
+            // Whoever has accepted `$.name~` as a path has taken the tilde for a part of the name.
+            Query::Projection(_) => match Grammar::of(rules).older().read(text) {
+                Ok(Query::Path(path)) if rules.is_copied => path,
+                _ => return Err(NOT_A_PATH),
+            },
+        };
+        if rules.module.is_some() {
+            path.check_foreign(text, rules)?;
+        }
+        Ok(path)
+    }
+}
+
+/// Whether a text has the form of a legacy path. `$name` has it: it names the member `$name`.
+pub(in crate::json) fn is_legacy(text: &[u8], rules: &Rules) -> bool {
+    let is_expression =
+        || rules.has_expressions && opens_expression(text) && Grammar::of(rules).read(text).is_ok();
+    !is_rooted(text) && !is_expression()
+}
+
+fn is_rooted(text: &[u8]) -> bool {
+    matches!(text, [b'$'] | [b'$', b'.' | b'[', ..])
+}
+
+/// Whether a text begins as only an expression can. In `a + 1` and `-$a`, the first word is a legacy path.
+fn opens_expression(text: &[u8]) -> bool {
+    let opens = |text: &[u8]| matches!(text, [b'(', ..] | [b'$', b'~', ..]);
+    match text {
+        [b'-' | b'+', rest @ ..] => is_rooted(after_spaces(rest)) || opens(after_spaces(rest)),
+        _ => opens(text) || function_name(text).is_some(),
+    }
+}
+
+#[inline]
+fn after_spaces(mut text: &[u8]) -> &[u8] {
+    while let [b' ', rest @ ..] = text {
+        text = rest;
+    }
+    text
+}
+
+/// The letters, digits and underscores with which a text begins.
+pub(super) fn word(text: &[u8]) -> &[u8] {
+    let is_in_word = |byte: &&u8| byte.is_ascii_alphanumeric() || **byte == b'_';
+    &text[..text.iter().take_while(is_in_word).count()]
+}
+
+/// The name of the function, if a text begins with a call.
+pub(super) fn function_name(text: &[u8]) -> Option<&[u8]> {
+    let name = word(text);
+    let is_call = after_spaces(&text[name.len()..]).starts_with(b"(");
+    (is_call && name.first()?.is_ascii_alphabetic()).then_some(name)
+}
+
 /// Whether a byte may be part of an unquoted name. Only Valkey allows bytes beyond ASCII.
-fn is_in_name(byte: u8) -> bool {
+pub(super) fn is_in_name(byte: u8, has_expressions: bool) -> bool {
     matches!(byte, b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | 0x80..)
-        || b"_-$:/#%^+~`".contains(&byte)
+        || b"_-$:/#%^+`".contains(&byte)
+        || byte == b'~' && !has_expressions
 }
 
 /// Drops the backslash before a quote or a backslash.
-fn unescaped(text: &[u8]) -> Cow<'_, [u8]> {
+pub(super) fn unescaped(text: &[u8]) -> Cow<'_, [u8]> {
     if !text.contains(&b'\\') {
         return Cow::Borrowed(text);
     }
@@ -98,17 +175,18 @@ fn unescaped(text: &[u8]) -> Cow<'_, [u8]> {
     Cow::Owned(std::iter::from_fn(next).collect())
 }
 
-struct Parser<'a> {
-    rest: &'a [u8],
+pub(super) struct Parser<'a> {
+    pub(super) rest: &'a [u8],
+    pub(super) grammar: Grammar,
     /// The length of the whole text.
     len: usize,
     nesting: usize,
-    conditions_left: usize,
+    parts: usize,
 }
 
 impl<'a> Parser<'a> {
     #[cold]
-    fn expected(&self, what: &str) -> CommandError {
+    pub(super) fn expected(&self, what: &str) -> CommandError {
         let position = self.len - self.rest.len();
         CommandError::reply(format!(
             "ERR invalid JSON path: expected {what} at position {position}"
@@ -117,47 +195,79 @@ impl<'a> Parser<'a> {
 
     /// The first byte of the next token.
     #[inline]
-    fn peek(&mut self) -> Option<u8> {
-        while let [b' ', rest @ ..] = self.rest {
-            self.rest = rest;
-        }
+    pub(super) fn peek(&mut self) -> Option<u8> {
+        self.rest = after_spaces(self.rest);
         self.rest.first().copied()
     }
 
     /// Takes a token if it comes next.
     #[inline]
-    fn takes(&mut self, token: &str) -> bool {
+    pub(super) fn takes(&mut self, token: &str) -> bool {
         self.peek();
         let rest = self.rest.strip_prefix(token.as_bytes());
         self.rest = rest.unwrap_or(self.rest);
         rest.is_some()
     }
 
-    fn take(&mut self, token: &str) -> CommandResult {
+    pub(super) fn take(&mut self, token: &str) -> CommandResult {
         match self.takes(token) {
             true => Ok(()),
             false => Err(self.expected(&format!("'{token}'"))),
         }
     }
 
-    fn take_bytes(&mut self, len: usize) -> &'a [u8] {
+    pub(super) fn take_bytes(&mut self, len: usize) -> &'a [u8] {
         let (taken, rest) = self.rest.split_at(len);
         self.rest = rest;
         taken
     }
 
-    fn steps(&mut self, steps: &mut Steps<'a>) -> CommandResult {
+    fn query(&mut self) -> CommandResult<Query<'a>> {
+        let (text, has_expressions) = (self.rest, self.grammar.has_expressions);
+        if has_expressions && opens_expression(text) {
+            return Ok(match self.operand()? {
+                // Parentheses around a path do not make it a projection.
+                Term::Root(steps) => Query::Path(Path {
+                    steps: steps.into_vec().into(),
+                    is_legacy: false,
+                }),
+                term => Query::Projection(Projection(term)),
+            });
+        }
+        let (mut steps, is_legacy) = (Steps::new(), !is_rooted(text));
+        match text {
+            b"." => self.rest = &[],
+            [b'$', rest @ ..] if !is_legacy => self.rest = rest,
+            [b'.', ..] => {}
+            _ => steps.push(self.after_dot()?),
+        }
+        self.steps(&mut steps)?;
+        if !has_expressions || self.peek().is_none() {
+            return Ok(Query::Path(Path { steps, is_legacy }));
+        }
+        let first = self.methods(Term::Root(steps.into_boxed_slice()))?;
+        Ok(Query::Projection(Projection(self.sum_from(first)?)))
+    }
+
+    /// The name of the function, if `.name(` comes next.
+    pub(super) fn method_name(&self) -> Option<&'a [u8]> {
+        let after_dot = after_spaces(self.rest).strip_prefix(b".")?;
+        function_name(after_spaces(after_dot)).filter(|_| self.grammar.has_expressions)
+    }
+
+    pub(super) fn steps(&mut self, steps: &mut Steps<'a>) -> CommandResult {
         loop {
             if self.takes("..") {
                 steps.push(Step::Descendants);
-            } else if !self.takes(".") && self.peek() != Some(b'[') {
+            } else if self.method_name().is_some() || !self.takes(".") && self.peek() != Some(b'[')
+            {
                 return Ok(());
             }
             steps.push(self.after_dot()?);
         }
     }
 
-    fn after_dot(&mut self) -> CommandResult<Step<'a>> {
+    pub(super) fn after_dot(&mut self) -> CommandResult<Step<'a>> {
         if self.takes("[") {
             let step = self.in_brackets()?;
             return self.take("]").map(|()| step);
@@ -165,12 +275,8 @@ impl<'a> Parser<'a> {
         if self.takes("*") {
             return Ok(Step::All);
         }
-        match self
-            .rest
-            .iter()
-            .take_while(|byte| is_in_name(**byte))
-            .count()
-        {
+        let is_in_name = |byte: &&u8| is_in_name(**byte, self.grammar.has_expressions);
+        match self.rest.iter().take_while(is_in_name).count() {
             0 => Err(self.expected("a name, '*' or '['")),
             len => Ok(Step::Name(Cow::Borrowed(self.take_bytes(len)))),
         }
@@ -206,7 +312,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses items with a separator between them.
-    fn list<T>(
+    pub(super) fn list<T>(
         &mut self,
         first: T,
         separator: &str,
@@ -243,15 +349,20 @@ impl<'a> Parser<'a> {
     }
 
     fn integer(&mut self) -> CommandResult<Option<i64>> {
-        match self.integer_len() {
-            0 => Ok(None),
-            len => (number(self.take_bytes(len)).map(Some))
-                .ok_or_else(|| self.expected("a smaller number")),
+        let len = self.integer_len();
+        let text = self.take_bytes(len);
+        match (number(text), text) {
+            (Some(index), _) => Ok(Some(index)),
+            (None, []) => Ok(None),
+            _ if !self.grammar.has_expressions => Err(self.expected("a smaller number")),
+            // As in Redis, an index that is too large is as good as the largest.
+            (None, [b'-', ..]) => Ok(Some(i64::MIN)),
+            (None, _) => Ok(Some(i64::MAX)),
         }
     }
 
     /// Takes the text between quotes, with its backslashes. Outside a pattern, a backslash may escape only the quote or a backslash.
-    fn quoted(&mut self, is_pattern: bool) -> CommandResult<&'a [u8]> {
+    pub(super) fn quoted(&mut self, is_pattern: bool) -> CommandResult<&'a [u8]> {
         let Some(quote @ (b'"' | b'\'')) = self.peek() else {
             return Err(self.expected("a string in quotes"));
         };
@@ -270,74 +381,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn filter(&mut self) -> CommandResult<Filter<'a>> {
-        self.nesting += 1;
-        if self.nesting > MAX_NESTING {
-            return Err(self.expected(&format!(
-                "at most {MAX_NESTING} nested filters and brackets"
-            )));
-        }
-        let all = |parser: &mut Self| {
-            let first = parser.condition()?;
-            parser.list(first, "&&", Self::condition).map(Filter::All)
-        };
-        let first = all(self)?;
-        let any = self.list(first, "||", all)?;
-        self.nesting -= 1;
-        Ok(Filter::Any(any))
-    }
-
-    fn condition(&mut self) -> CommandResult<Filter<'a>> {
-        if self.conditions_left == 0 {
-            return Err(self.expected(&format!("at most {MAX_CONDITIONS} conditions")));
-        }
-        self.conditions_left -= 1;
-        if self.takes("(") {
-            let filter = self.filter()?;
-            return self.take(")").map(|()| filter);
-        }
-        let left = self.term(false)?;
-        Ok(
-            match OPERATORS.into_iter().find(|(token, _)| self.takes(token)) {
-                Some((_, operator)) => {
-                    Filter::Compare(left, operator, self.term(operator == Operator::Matches)?)
-                }
-                None => Filter::Exists(left),
-            },
-        )
-    }
-
-    fn term(&mut self, is_pattern: bool) -> CommandResult<Term<'a>> {
-        let literal = |shape| Ok(Term::Literal(JsonValue::of(shape)));
-        match self.peek() {
-            Some(b'@') => self.inner_path().map(Term::Current),
-            Some(b'$') => self.inner_path().map(Term::Root),
-            // As in Redis, the pattern gets the backslashes.
-            Some(b'"' | b'\'') if is_pattern => literal(Shape::String(self.quoted(true)?)),
-            Some(b'"' | b'\'') => Ok(Term::Literal(JsonValue::of(Shape::String(&unescaped(
-                self.quoted(false)?,
-            ))))),
-            _ if self.takes("true") => literal(Shape::Boolean(true)),
-            _ if self.takes("false") => literal(Shape::Boolean(false)),
-            _ if self.takes("null") => literal(Shape::Null),
-            _ => literal(Shape::Number(self.decimal()?)),
-        }
-    }
-
-    /// A path in a filter, from its `@` or `$` on. Its first step needs no dot.
-    fn inner_path(&mut self) -> CommandResult<Box<[Step<'a>]>> {
-        self.take_bytes(1);
-        let mut steps = Steps::new();
-        if self
-            .peek()
-            .is_some_and(|byte| byte == b'*' || is_in_name(byte))
-        {
-            steps.push(self.after_dot()?);
-        }
-        self.steps(&mut steps).map(|()| steps.into_boxed_slice())
-    }
-
-    fn decimal(&mut self) -> CommandResult<Number> {
+    /// Takes a number without an exponent. `None` if there is none, or if it is too large for a float.
+    pub(super) fn number(&mut self) -> Option<Number> {
         let mut len = self.integer_len();
         if let [b'.', fraction @ ..] = &self.rest[len..]
             && len > 0
@@ -351,8 +396,36 @@ impl<'a> Parser<'a> {
                 .filter(|it: &f64| it.is_finite())
                 .map(Number::Float)
         };
-        let parsed = number(text).map(Number::Integer).or_else(float);
-        parsed.ok_or_else(|| self.expected("'@', '$', a number, a string, true, false or null"))
+        number(text).map(Number::Integer).or_else(float)
+    }
+
+    /// Parses something on a deeper level of brackets.
+    pub(super) fn nested<T>(
+        &mut self,
+        inner: impl FnOnce(&mut Self) -> CommandResult<T>,
+    ) -> CommandResult<T> {
+        self.nesting += 1;
+        if self.nesting > MAX_NESTING {
+            return Err(self.expected(&format!(
+                "at most {MAX_NESTING} nested filters and brackets"
+            )));
+        }
+        let parsed = inner(self);
+        self.nesting -= 1;
+        parsed
+    }
+
+    /// Counts towards [`MAX_PARTS`].
+    pub(super) fn count_part(&mut self) -> CommandResult {
+        if self.parts == self.grammar.max_parts {
+            let others = match self.grammar.has_expressions {
+                true => ", operators, functions and values",
+                false => "",
+            };
+            return Err(self.expected(&format!("at most {MAX_PARTS} conditions{others}")));
+        }
+        self.parts += 1;
+        Ok(())
     }
 }
 

@@ -1,10 +1,12 @@
 //! Follows a path through a document, within a budget of work.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use keyspace::types::json::{Json, PAGE_MAX_BYTES, Shape};
 use smallvec::SmallVec;
 
+use super::operand::Operand;
 use super::pattern::Pattern;
 use super::{Filter, Path, Step, Ways};
 use crate::error::{CommandError, CommandResult};
@@ -15,10 +17,13 @@ use crate::json::rules::{Rules, uncertain};
 const FREE_STEPS: usize = 1 << 20;
 pub(in crate::json) const STEPS_PER_BYTE: usize = 16;
 
+/// Comparing this many bytes costs one unit of fuel.
+pub(super) const BYTES_PER_STEP: usize = 32;
+
 /// The fuel for a match, plus one unit for each level of its way.
 const STEPS_OF_MATCH: usize = 8;
 
-/// The deepest recursion. Only paths within filters can reach it.
+/// The deepest recursion. Only filters and projections can reach it.
 const MAX_RECURSION: usize = 384;
 
 /// Gets each match and the way to it. An error ends the search.
@@ -104,17 +109,9 @@ impl Path<'_> {
         rules: &Rules,
         visit: &mut Visit<'_, 'd>,
     ) -> CommandResult<u64> {
-        let budget = budget(root).min(rules.meter.max_steps);
-        let mut walk = Walk {
-            root,
-            rules,
-            way: SmallVec::new(),
-            steps_left: budget,
-            recursion: 0,
-            pattern: None,
-        };
+        let mut walk = Walk::new(root, rules);
         walk.follow(root, steps, visit)?;
-        let taken = budget - walk.steps_left;
+        let taken = walk.steps_taken();
         if !self.is_static() {
             rules.meter.search(taken)?;
         }
@@ -127,13 +124,34 @@ pub(super) struct Walk<'d, 'r> {
     pub(super) root: Json<'d>,
     pub(super) rules: &'r Rules,
     way: SmallVec<[u32; 16]>,
+    budget: usize,
     steps_left: usize,
     recursion: usize,
     /// The pattern that was used last.
     pub(super) pattern: Option<Pattern>,
+    /// The small results of [invariant](super::Term::Invariant) terms. Without them, `$[?(@ > avg($))]` would take quadratic time.
+    pub(super) invariants: BTreeMap<usize, Operand<'d>>,
 }
 
-impl<'d> Walk<'d, '_> {
+impl<'d, 'r> Walk<'d, 'r> {
+    pub(super) fn new(root: Json<'d>, rules: &'r Rules) -> Self {
+        let budget = budget(root).min(rules.meter.max_steps);
+        Self {
+            root,
+            rules,
+            way: SmallVec::new(),
+            budget,
+            steps_left: budget,
+            recursion: 0,
+            pattern: None,
+            invariants: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn steps_taken(&self) -> usize {
+        self.budget - self.steps_left
+    }
+
     #[inline]
     pub(super) fn pay(&mut self, steps: usize) -> CommandResult {
         self.steps_left = self

@@ -47,6 +47,31 @@ impl JsonValue {
         }
     }
 
+    /// An array with copies of these elements.
+    pub fn array<'a>(elements: impl Iterator<Item = Json<'a>>) -> Result<Self, JsonError> {
+        Self::of_children(Shape::Array, elements.map(|element| (&[][..], element)))
+    }
+
+    /// An object with copies of these members. Of several with one name, the last value counts.
+    pub fn object<'a>(
+        members: impl Iterator<Item = (&'a [u8], Json<'a>)>,
+    ) -> Result<Self, JsonError> {
+        Self::of_children(Shape::Object, members)
+    }
+
+    /// A copy of a value, which may be in the pages of a document.
+    pub fn copy_of(value: Json<'_>) -> Result<Self, JsonError> {
+        Self::of_children(value.shape(), value.children())
+    }
+
+    fn of_children<'a>(
+        shape: Shape<'_>,
+        children: impl Iterator<Item = (&'a [u8], Json<'a>)>,
+    ) -> Result<Self, JsonError> {
+        let mut builder = Builder::default();
+        builder.copy(shape, children).map(|()| builder.finish())
+    }
+
     /// A view for reading.
     pub fn json(&self) -> Json<'_> {
         Json::flat(&self.packed)
@@ -131,6 +156,25 @@ impl Builder {
             true => Ok(()),
             false => Err(JsonError::TooLarge),
         }
+    }
+
+    /// Adds a value with all its descendants.
+    fn copy<'a>(
+        &mut self,
+        shape: Shape<'_>,
+        children: impl Iterator<Item = (&'a [u8], Json<'a>)>,
+    ) -> Result<(), JsonError> {
+        if !matches!(shape, Shape::Array | Shape::Object) {
+            return self.push(shape);
+        }
+        let start = self.open(shape)?;
+        for (name, child) in children {
+            if shape == Shape::Object {
+                self.push(Shape::String(name))?;
+            }
+            self.copy(child.shape(), child.children())?;
+        }
+        self.close(start)
     }
 
     pub(super) fn finish(self) -> JsonValue {
