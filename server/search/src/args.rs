@@ -10,14 +10,29 @@ const MISSING: &str = "Expected an argument, but none provided";
 const MALFORMED: &str = "Could not convert argument to expected type";
 const OUT_OF_RANGE: &str = "Value is outside acceptable bounds";
 
+/// The options and error texts of a feature level. All members of a cluster must parse a command in the log alike.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Grammar {
+    /// The first one.
+    Level15,
+    /// More options of FT.CREATE, and Redis's error texts.
+    Level16,
+    /// The language Malay, and COLLECT's option DISTINCT.
+    Level17,
+}
+
+impl Grammar {
+    /// The one that accepts everything.
+    pub const LATEST: Self = Self::Level17;
+}
+
 /// The arguments that are left.
 #[derive(Clone, Copy)]
 pub(crate) struct Args<'r, 'a> {
     rest: &'r [&'a [u8]],
     /// The last option that was taken.
     option: &'static str,
-    /// Its errors must be those of level 15, because a script may store one.
-    pub(crate) is_below_level: bool,
+    pub(crate) grammar: Grammar,
 }
 
 impl<'r, 'a> Args<'r, 'a> {
@@ -25,8 +40,13 @@ impl<'r, 'a> Args<'r, 'a> {
         Self {
             rest,
             option,
-            is_below_level: false,
+            grammar: Grammar::LATEST,
         }
+    }
+
+    /// Whether its errors must be those of level 15, because a script may store one.
+    pub(crate) fn is_level_15(&self) -> bool {
+        self.grammar == Grammar::Level15
     }
 
     pub(crate) fn peek(&self) -> Option<&'a [u8]> {
@@ -74,7 +94,7 @@ impl<'r, 'a> Args<'r, 'a> {
 
     /// The same for options that level 15 lacks.
     pub(crate) fn refuse_below_level(&mut self, newer: &[&'static str]) -> Result {
-        self.refuse(if self.is_below_level { newer } else { &[] })
+        self.refuse(if self.is_level_15() { newer } else { &[] })
     }
 
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8]> {
@@ -141,7 +161,7 @@ impl<'r, 'a> Args<'r, 'a> {
 
     /// The same arguments, whose errors name this option.
     pub(crate) fn of(&mut self, option: &'static str) -> &mut Self {
-        if !self.is_below_level {
+        if !self.is_level_15() {
             self.option = option;
         }
         self
@@ -157,7 +177,7 @@ impl<'r, 'a> Args<'r, 'a> {
     }
 
     fn bad_because(&self, reason: &str, expected: &str) -> Error {
-        Error::argument(match self.is_below_level {
+        Error::argument(match self.is_level_15() {
             true => format!("Bad arguments for {}: expected {expected}", self.option),
             false => format!(
                 "Bad arguments for {}: {reason}: expected {expected}",
@@ -168,7 +188,7 @@ impl<'r, 'a> Args<'r, 'a> {
 
     /// Redis's own error in place of `error`, where the level allows it.
     pub(crate) fn reworded(&self, error: Error, code: &str, text: impl std::fmt::Display) -> Error {
-        if self.is_below_level {
+        if self.is_level_15() {
             error
         } else {
             Error::coded(code, text)

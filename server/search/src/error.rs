@@ -11,6 +11,21 @@ pub enum Error {
     /// The text of an error reply, which begins with its code.
     #[error("{0}")]
     Reply(String),
+    /// A query or an expression has too many brackets and operators around one clause.
+    #[error(
+        "SEARCH_SYNTAX Syntax error {position}: clauses may be nested {max_depth} deep at most"
+    )]
+    TooDeep {
+        /// Where the limit is exceeded: the offset, and the text there.
+        position: String,
+        /// The limit.
+        max_depth: usize,
+    },
+    /// An expression needs the property with this name, and the row has no value for it.
+    #[error(
+        "SEARCH_VALUE_NOT_FOUND Could not find the value for a parameter name, consider using EXISTS if applicable for {0}"
+    )]
+    MissingValue(String),
     /// The [`Source`](crate::Source) has ended the search, and knows why.
     #[error("the search was interrupted")]
     Interrupted,
@@ -27,15 +42,8 @@ impl Error {
 
     /// A mistake at `offset` of a query or expression.
     pub(crate) fn syntax(text: &[u8], offset: usize, reason: impl Display) -> Self {
-        let rest = text.get(offset..).unwrap_or_default();
-        let near = rest
-            .split(u8::is_ascii_whitespace)
-            .next()
-            .filter(|it| !it.is_empty());
-        let near = near.map_or("the end".to_owned(), shown);
-        Self::Reply(format!(
-            "SEARCH_SYNTAX Syntax error at offset {offset} near {near}: {reason}"
-        ))
+        let position = position(text, offset);
+        Self::Reply(format!("SEARCH_SYNTAX Syntax error {position}: {reason}"))
     }
 
     /// A mistake in the arguments of a command.
@@ -83,6 +91,17 @@ impl Error {
             shown(name)
         ))
     }
+}
+
+/// Names an offset of a query or expression, with the word that begins there.
+pub(crate) fn position(text: &[u8], offset: usize) -> String {
+    let rest = text.get(offset..).unwrap_or_default();
+    let near = rest
+        .split(u8::is_ascii_whitespace)
+        .next()
+        .filter(|it| !it.is_empty());
+    let near = near.map_or("the end".to_owned(), shown);
+    format!("at offset {offset} near {near}")
 }
 
 /// The start of a client's text, fit for one line of an error.

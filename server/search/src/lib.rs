@@ -46,6 +46,7 @@ mod value;
 mod vector;
 
 pub use aggregate::Condition;
+pub use args::Grammar;
 pub use error::{Error, Result};
 pub use index::{Index, SavedGraphs};
 pub use part::{Found, Part, Row, Statistics};

@@ -5,6 +5,7 @@ use std::ops::Range;
 use frostem::{Algorithm, Stemmer};
 use rphonetic::DoubleMetaphone;
 
+use crate::args::Grammar;
 use crate::error::{Error, Result, shown};
 
 /// The words that are not indexed, unless the schema names others.
@@ -42,6 +43,8 @@ const LANGUAGES: &[(&str, Algorithm)] = &[
     ("tamil", Algorithm::Tamil),
     ("turkish", Algorithm::Turkish),
     ("yiddish", Algorithm::Yiddish),
+    // Snowball has no stemmer for Malay. Redis also uses that of its closest relative.
+    ("malay", Algorithm::Indonesian),
 ];
 
 /// A language that has a stemmer. The default is English.
@@ -49,12 +52,13 @@ const LANGUAGES: &[(&str, Algorithm)] = &[
 pub(crate) struct Language(u8);
 
 impl Language {
-    pub(crate) fn parse(name: &[u8]) -> Result<Self> {
+    pub(crate) fn parse(name: &[u8], grammar: Grammar) -> Result<Self> {
         let known = LANGUAGES
             .iter()
             .position(|(it, _)| name.eq_ignore_ascii_case(it.as_bytes()));
         known
             .map(|it| Self(it as u8))
+            .filter(|it| grammar >= Grammar::Level17 || it.name() != "malay")
             .ok_or_else(|| Error::unsupported(format!("The language `{}`", shown(name)).as_bytes()))
     }
 

@@ -186,6 +186,22 @@ fn reducers_skip_missing_values() {
             "[{kind='x'}]",
             "[{kind='y'}]",
         ),
+        (
+            "COLLECT 4 FIELDS 1 @n DISTINCT",
+            "[{n=4},{n=1}]",
+            "[{n=10},{}]",
+        ),
+        // The row that ranks best stands for its duplicates: `d` for `a`.
+        (
+            "COLLECT 8 FIELDS 1 @n SORTBY 2 @__key DESC DISTINCT",
+            "[{n=4},{n=1}]",
+            "[{},{n=10}]",
+        ),
+        (
+            "COLLECT 11 FIELDS 1 @n DISTINCT SORTBY 2 @n DESC LIMIT 1 1",
+            "[{n=1}]",
+            "[{}]",
+        ),
         ("RANDOM_SAMPLE 2 @kind 2", "['x','x']", "['y','y']"),
     ] {
         let expected = format!("kind='x' it={of_x}; kind='y' it={of_y}");
@@ -195,6 +211,20 @@ fn reducers_skip_missing_values() {
             "{reducer}"
         );
     }
+}
+
+#[test]
+fn distinct_rows_are_compared_by_their_fields_in_any_order() {
+    let mut store = Store::new("SCHEMA a TAG");
+    store.put("1", Doc::hash(&[("a", "x"), ("b", "y")]));
+    store.put("2", Doc::hash(&[("b", "y"), ("a", "x")]));
+    store.put("3", Doc::hash(&[("a", "y"), ("b", "x")]));
+    store.put("4", Doc::hash(&[("a", "x")]));
+    let steps = "LOAD * GROUPBY 0 REDUCE COLLECT 3 FIELDS * DISTINCT AS it";
+    assert_eq!(
+        table(&store.run(Verb::Aggregate, &command("*", steps)).unwrap()),
+        "it=[{a='x' b='y'},{a='y' b='x'},{a='x'}]"
+    );
 }
 
 #[test]
@@ -291,6 +321,10 @@ fn a_wrong_step_is_refused_with_its_reason() {
             &"GROUPBY 0 REDUCE COLLECT 2 FIELDS * ".repeat(17),
             "16 steps",
         ),
+        (
+            "GROUPBY 0 REDUCE COLLECT 4 FIELDS * DISTINCT DISTINCT",
+            "multiple times",
+        ),
         ("GROUPBY 1 @kind SORTBY 1 @n", "Property `n` not loaded"),
         ("GROUPBY 1 @kind LOAD 1 @n", "LOAD cannot be applied after"),
         ("APPLY @kind+1", "Invalid numeric value `x`"),
@@ -336,7 +370,7 @@ fn facets_take_the_memory_of_their_groups() {
     }
     store.keys.max_bytes = MAX_BYTES;
     let steps = "APPLY @n%3 AS m GROUPBY 1 @kind REDUCE COUNT 0 AS c REDUCE SUM 1 @n AS s REDUCE TOLIST 1 @m AS l \
-        REDUCE FIRST_VALUE 4 @n BY @n DESC AS f REDUCE STDDEV 1 @n REDUCE RANDOM_SAMPLE 2 @n 3";
+        REDUCE FIRST_VALUE 4 @n BY @n DESC AS f REDUCE STDDEV 1 @n REDUCE RANDOM_SAMPLE 2 @n 3 REDUCE COLLECT 4 FIELDS 1 @m DISTINCT";
     let (found, peak) = peak_of(|| store.run(Verb::Aggregate, &command("*", steps)));
     let rows = table(&found.unwrap());
     assert!(

@@ -13,6 +13,18 @@ fn filled(count: usize) -> Store {
 }
 
 #[track_caller]
+fn assert_too_deep(outcome: Result<Found>) {
+    let error = outcome.map(|it| it.total).unwrap_err();
+    assert!(matches!(error, Error::TooDeep { .. }), "{error}");
+    let text = error.to_string();
+    assert!(
+        text.starts_with("SEARCH_SYNTAX Syntax error at offset ")
+            && text.ends_with(": clauses may be nested 128 deep at most"),
+        "{text}"
+    );
+}
+
+#[track_caller]
 fn assert_refused(outcome: Result<Found>, reason: &str) {
     let outcome = outcome.map(|it| it.total);
     assert!(
@@ -48,9 +60,8 @@ fn the_deepest_nesting_fits_a_stack_of_two_megabytes() {
                     .run(Verb::Explain, &command(nested(around, 127), dialect))
                     .unwrap();
                 for depth in [128, 100_000] {
-                    assert_refused(
+                    assert_too_deep(
                         store.run(Verb::Search, &command(nested(around, depth), dialect)),
-                        "128 deep",
                     );
                 }
             }
@@ -66,10 +77,7 @@ fn the_deepest_nesting_fits_a_stack_of_two_megabytes() {
                 .run(Verb::Aggregate, &apply(&nested(around, 127)))
                 .unwrap();
             for depth in [128, 100_000] {
-                assert_refused(
-                    store.run(Verb::Aggregate, &apply(&nested(around, depth))),
-                    "128 deep",
-                );
+                assert_too_deep(store.run(Verb::Aggregate, &apply(&nested(around, depth))));
             }
         }
         // A long chain is not deep.

@@ -129,6 +129,7 @@ fn merged_aggregations_have_the_same_rows() {
                 "GROUPBY 1 @n REDUCE FIRST_VALUE 1 @__key REDUCE RANDOM_SAMPLE 2 @__key 3",
                 "APPLY exp(abs(@n))/7 AS x GROUPBY 0 REDUCE SUM 1 @x REDUCE STDDEV 1 @x REDUCE MIN 1 @x REDUCE MAX 1 @x",
                 "GROUPBY 1 @tag REDUCE COLLECT 9 FIELDS * SORTBY 2 @n DESC LIMIT 1 3 REDUCE COLLECT 3 FIELDS 1 @__key",
+                "GROUPBY 0 REDUCE COLLECT 11 FIELDS 1 @tag DISTINCT SORTBY 2 @n DESC LIMIT 1 2 REDUCE COLLECT 4 FIELDS 1 @n DISTINCT",
                 "GROUPBY 1 @n REDUCE TOLIST 1 @tag REDUCE SUM 1 @n DIALECT 3",
             ]),
         ];

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use search::{Request, Schema, Settings, Verb};
+use search::{Grammar, Request, Schema, Settings, Verb};
 
 use crate::random::{Random, definition};
 use crate::store::{Doc, Store, arguments, blob, command, keys, slices, table, with_parameter};
@@ -97,6 +97,16 @@ fn each_document_is_stemmed_in_its_own_language() {
 }
 
 #[test]
+fn malay_is_stemmed_like_indonesian() {
+    for (language, expected) in [("malay", &["a", "b"][..]), ("english", &["a"])] {
+        let mut store = Store::new(&format!("LANGUAGE {language} SCHEMA t TEXT"));
+        store.put("a", Doc::hash(&[("t", "makanan")]));
+        store.put("b", Doc::hash(&[("t", "dimakan")]));
+        assert_eq!(keys(&store.search("makanan", "")), expected);
+    }
+}
+
+#[test]
 fn payloads_are_returned_and_compared() {
     let mut store = Store::new("PAYLOAD_FIELD p SCHEMA t TEXT");
     [("1", "b"), ("2", "a"), ("3", "aa")]
@@ -159,9 +169,9 @@ fn below_level_16_definitions_are_refused_as_at_level_15() {
             false,
         ),
     ] {
-        let check = |is_level_16| Schema::check(&slices(&arguments(definition)), is_level_16);
-        assert_eq!(check(false).unwrap_err().to_string(), error);
-        assert_eq!(check(true).is_ok(), is_new, "{definition}");
+        let check = |grammar| Schema::check(&slices(&arguments(definition)), grammar);
+        assert_eq!(check(Grammar::Level15).unwrap_err().to_string(), error);
+        assert_eq!(check(Grammar::Level16).is_ok(), is_new, "{definition}");
     }
 }
 

@@ -15,6 +15,7 @@ mod json;
 mod load;
 mod moves;
 mod newer_forms;
+mod newer_search;
 mod newer_series;
 mod newer_streams;
 mod partial_failures;

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use keyspace::dataset::{KeyNeed, SearchIndex, Txn, View};
 use keyspace::types::{Kind, Limits};
 use resp::Writer;
-use search::Schema;
+use search::{Grammar, Schema};
 use smallvec::smallvec;
+use storage::level::REDIS_8_10;
 
 use super::{condition, covers, find, schema_of};
 use crate::args::Args;
@@ -17,6 +18,8 @@ use crate::error::{CommandError, CommandResult};
 use crate::hash::set_fields;
 use crate::needs::KeyNeeds;
 use crate::number::parse_f64;
+use crate::search::grammar;
+use crate::traits::NewerForm;
 
 /// The fields in which FT.ADD stores its options.
 const SCORE_FIELD: &[u8] = b"__score";
@@ -158,6 +161,22 @@ impl<'a> Addition<'a> {
     }
 }
 
+fn is_language(name: &[u8], grammar: Grammar) -> bool {
+    Schema::check(&[b"LANGUAGE", name, b"SCHEMA", b"any", b"TEXT"], grammar).is_ok()
+}
+
+/// FT.ADD with a language that older members refuse.
+pub(super) const NEWER_LANGUAGE: NewerForm = NewerForm {
+    level: REDIS_8_10,
+    least_args: 7,
+    is_used: |args| {
+        let language = Addition::parse(args).ok().and_then(|it| it.language);
+        language.is_some_and(|it| {
+            !is_language(it, Grammar::Level16) && is_language(it, Grammar::LATEST)
+        })
+    },
+};
+
 /// FT.ADD index key score [REPLACE] [PARTIAL] [NOCREATE] [LANGUAGE language] [PAYLOAD payload] [IF condition] FIELDS [field value ...]
 pub(super) fn add(
     ctx: &mut WriteContext<'_, '_>,
@@ -166,9 +185,11 @@ pub(super) fn add(
 ) -> CommandResult {
     let index = find(ctx.txn.dataset(), ctx.txn.db(), args.bytes()?)?.clone();
     let addition = Addition::parse(args.all())?;
-    if let Some(language) = addition.language {
-        Schema::parse(&[b"LANGUAGE", language, b"SCHEMA", b"any", b"TEXT"])
-            .map_err(|_| invalid("Unsupported language"))?;
+    if addition
+        .language
+        .is_some_and(|it| !is_language(it, grammar(ctx.txn.level())))
+    {
+        return Err(invalid("Unsupported language"));
     }
     let kind = ctx.txn.lookup(addition.key)?.map(|it| it.kind());
     let refusal = match kind {

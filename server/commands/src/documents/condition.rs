@@ -66,7 +66,7 @@ pub(super) fn holds(
         values.push((name, number.map_or(Value::Text(bytes), Value::Number)));
     }
     match condition.holds_strictly(values) {
-        Err(error) if error.to_string().starts_with("SEARCH_VALUE_NOT_FOUND") => Ok(false),
+        Err(search::Error::MissingValue(_)) => Ok(false),
         holds => Ok(holds?),
     }
 }

@@ -5,11 +5,11 @@
 use bytes::Bytes;
 use keyspace::dataset::{Dataset, Indexes, SearchIndex};
 use resp::Writer;
-use search::{KeyType, Schema};
+use search::{Grammar, KeyType, Schema};
 use storage::ids::{DB_COUNT, DbIndex};
-use storage::level::{BOUNDED_CATALOG, SEARCH_PAGES};
+use storage::level::{BOUNDED_CATALOG, REDIS_8_10, SEARCH_PAGES};
 
-use super::{find, initial_scan};
+use super::{find, grammar, initial_scan};
 use crate::args::{Args, is_one_of};
 use crate::context::WriteContext;
 use crate::error::{CommandError, CommandResult};
@@ -111,26 +111,36 @@ fn check_room(ctx: &WriteContext<'_, '_>, bytes: usize) -> CommandResult {
     )))
 }
 
-/// A definition with an option that older members refuse.
-pub(super) static NEWER_OPTIONS: NewerForm = NewerForm {
-    level: SEARCH_PAGES,
-    least_args: 5,
-    is_used: |args| {
-        let mut definition = args[2..].to_vec();
-        if args[0].eq_ignore_ascii_case(b"FT.ALTER")
-            && let Some(at) = definition
-                .iter()
-                .position(|it| it.eq_ignore_ascii_case(b"ADD"))
-        {
-            definition.remove(at);
-        }
-        Schema::check(&definition, false).is_err() && Schema::parse(&definition).is_ok()
+/// Definitions with an option that older members refuse.
+pub(super) static NEWER_OPTIONS: [NewerForm; 2] = [
+    NewerForm {
+        level: REDIS_8_10,
+        least_args: 5,
+        is_used: |args| is_newer_than(Grammar::Level16, args),
     },
-};
+    NewerForm {
+        level: SEARCH_PAGES,
+        least_args: 5,
+        is_used: |args| is_newer_than(Grammar::Level15, args),
+    },
+];
+
+/// Whether FT.CREATE or FT.ALTER has a valid definition that `grammar` refuses.
+fn is_newer_than(grammar: Grammar, args: &[&[u8]]) -> bool {
+    let mut definition = args[2..].to_vec();
+    if args[0].eq_ignore_ascii_case(b"FT.ALTER")
+        && let Some(at) = definition
+            .iter()
+            .position(|it| it.eq_ignore_ascii_case(b"ADD"))
+    {
+        definition.remove(at);
+    }
+    Schema::check(&definition, grammar).is_err() && Schema::parse(&definition).is_ok()
+}
 
 /// Checks a new definition.
 fn check(ctx: &WriteContext<'_, '_>, arguments: &[&[u8]]) -> CommandResult<Schema> {
-    let schema = Schema::check(arguments, ctx.txn.level() >= SEARCH_PAGES)?;
+    let schema = Schema::check(arguments, grammar(ctx.txn.level()))?;
     for field in schema
         .fields
         .iter()
@@ -214,7 +224,7 @@ pub(super) fn alter<const IS_LENIENT: bool>(
         Schema::parse(&before)?,
         Schema::check(
             &[&[&b"SCHEMA"[..]], added].concat(),
-            ctx.txn.level() >= SEARCH_PAGES,
+            grammar(ctx.txn.level()),
         )?,
     );
     if !(IS_LENIENT && old.field(&new.fields[0].name).is_some()) {

@@ -260,6 +260,11 @@ pub(super) const ALIASDEL: &Doc =
         .complexity(CONSTANT)
         .arguments(&[ALIAS]);
 
+pub(super) const ALIASLIST: &Doc =
+    &Doc::new("ft.aliaslist", "8.10.0", "Lists the aliases of an index.")
+        .complexity("O(N) for N aliases in the database")
+        .arguments(&[INDEX]);
+
 pub(super) const ALIASUPDATE: &Doc = &Doc::new(
     "ft.aliasupdate",
     "1.0.0",

@@ -29,8 +29,9 @@ mod words;
 use std::sync::Arc;
 
 use keyspace::dataset::{Dataset, SearchIndex};
+use search::Grammar;
 use storage::ids::DbIndex;
-use storage::level::SEARCH_PAGES;
+use storage::level::{Level, REDIS_8_10, SEARCH_PAGES};
 
 pub use self::define::{deletes_keys, prefixes_of};
 pub use self::reply::write_rows;
@@ -64,11 +65,13 @@ const fn read(doc: &'static Doc, arity: i32, handler: ReadFn) -> DataCommand {
 pub static COMMANDS: &[DataCommand] = &[
     define(docs::CREATE, -5, define::create::<false>)
         .deny_oom()
-        .newer_form(&define::NEWER_OPTIONS),
-    define(docs::CREATEIFNX, -5, define::create::<true>).deny_oom(),
+        .newer_forms(&define::NEWER_OPTIONS),
+    define(docs::CREATEIFNX, -5, define::create::<true>)
+        .deny_oom()
+        .newer_form(&define::NEWER_OPTIONS[0]),
     define(docs::ALTER, -6, define::alter::<false>)
         .deny_oom()
-        .newer_form(&define::NEWER_OPTIONS),
+        .newer_forms(&define::NEWER_OPTIONS),
     define(docs::ALTERIFNX, -6, define::alter::<true>).deny_oom(),
     define(docs::DROPINDEX, -2, define::drop_index::<false>)
         .or_read(|args| args.len() < 4, run::read),
@@ -79,6 +82,9 @@ pub static COMMANDS: &[DataCommand] = &[
     define(docs::ALIASDEL, 2, define::delete_alias::<false>),
     define(docs::ALIASDELIFX, 2, define::delete_alias::<true>),
     DataCommand::read(docs::LIST, 1, Group::Search, &[], list).time(Time::Quick),
+    DataCommand::read(docs::ALIASLIST, 2, Group::Search, &[], list_aliases)
+        .time(Time::Quick)
+        .since(REDIS_8_10),
     read(docs::SEARCH, -3, run::read),
     read(docs::AGGREGATE, -3, run::read),
     read(docs::HYBRID, -7, run::read),
@@ -108,20 +114,33 @@ pub static COMMANDS: &[DataCommand] = &[
     read(docs::DICTLIST, 1, words::list_dictionaries).since(SEARCH_PAGES),
 ];
 
-/// The index with this name or alias. Libraries match the error's text, and older ones the texts of older servers.
+/// The index with this name or alias.
 pub fn find<'d>(
     dataset: &'d Dataset,
     db: DbIndex,
     name: &[u8],
 ) -> CommandResult<&'d Arc<SearchIndex>> {
-    let missing = || {
-        CommandError::quoting([
-            b"SEARCH_INDEX_NOT_FOUND Index not found: ",
-            name,
-            b" (no such index; Unknown index name)",
-        ])
-    };
-    dataset.indexes(db).get(name).ok_or_else(missing)
+    dataset.indexes(db).get(name).ok_or_else(|| not_found(name))
+}
+
+/// Libraries match the text of this error, and older ones the texts of older servers.
+fn not_found(name: &[u8]) -> CommandError {
+    CommandError::quoting([
+        b"SEARCH_INDEX_NOT_FOUND Index not found: ",
+        name,
+        b" (no such index; Unknown index name)",
+    ])
+}
+
+/// How a cluster at this level parses definitions and requests.
+pub(crate) fn grammar(level: Level) -> Grammar {
+    if level >= REDIS_8_10 {
+        Grammar::Level17
+    } else if level >= SEARCH_PAGES {
+        Grammar::Level16
+    } else {
+        Grammar::Level15
+    }
 }
 
 impl From<search::Error> for CommandError {
@@ -135,6 +154,20 @@ fn list(ctx: &ReadContext<'_>, _: &mut Args<'_>, out: &mut resp::Writer<'_>) -> 
     let indexes = ctx.view.dataset().indexes(ctx.view.db()).all();
     out.set(indexes.len());
     indexes.iter().for_each(|it| out.bulk(&it.name));
+    Ok(())
+}
+
+/// FT.ALIASLIST index: as in Redis, an alias does not name the index here.
+fn list_aliases(
+    ctx: &ReadContext<'_>,
+    args: &mut Args<'_>,
+    out: &mut resp::Writer<'_>,
+) -> CommandResult {
+    let (name, indexes) = (args.bytes()?, ctx.view.dataset().indexes(ctx.view.db()));
+    indexes.named(name).ok_or_else(|| not_found(name))?;
+    let aliases = indexes.aliases().iter().filter(|(_, of)| **of == name);
+    out.set(aliases.clone().count());
+    aliases.for_each(|(alias, _)| out.bulk(alias));
     Ok(())
 }
 

@@ -8,7 +8,8 @@ use keyspace::dataset::{SearchIndex, View};
 use prost::Message;
 use resp::Writer;
 use search::{
-    Document, Error, KeyType, Part, Request, Source, Stage, Summary, SynonymGroup, Verb, Words,
+    Document, Error, Grammar, KeyType, Part, Request, Source, Stage, Summary, SynonymGroup, Verb,
+    Words,
 };
 use storage::level::SEARCH_PAGES;
 use storage::proto::shard::IndexDefinition;
@@ -16,7 +17,7 @@ use storage::proto::shard::IndexDefinition;
 use super::access::{Access, Reading};
 use super::contents::{self, Contents, Lag};
 use super::document::KeyDocument;
-use super::{Lexicon, find, info, initial_scan, reply};
+use super::{Lexicon, find, grammar, info, initial_scan, reply};
 use crate::args::Args;
 use crate::budget::too_large_to_load;
 use crate::context::ReadContext;
@@ -60,11 +61,15 @@ impl<'a> Command<'a> {
 
     /// Parses the arguments of a command that has a verb, the name first.
     pub fn parse(args: &'a [&'a [u8]]) -> CommandResult<Self> {
+        Self::check(args, Grammar::LATEST)
+    }
+
+    fn check(args: &'a [&'a [u8]], grammar: Grammar) -> CommandResult<Self> {
         let verb = Self::verb_of(args[0]).ok_or(CommandError::SYNTAX)?;
         Ok(Self {
             verb,
             began: Instant::now(),
-            request: Request::parse(verb, &args[2..], &search::Settings::in_force())?,
+            request: Request::check(verb, &args[2..], &search::Settings::in_force(), grammar)?,
         })
     }
 
@@ -348,7 +353,8 @@ pub(super) fn read(
         ));
     }
     let stored: &Arc<SearchIndex> = find(view.dataset(), view.db(), args.bytes()?)?;
-    let (command, derived) = (Command::parse(args.all())?, contents::of(stored));
+    let command = Command::check(args.all(), grammar(view.dataset().level()))?;
+    let derived = contents::of(stored);
     if command.request.stage == Stage::Whole {
         reply::check_format(&command, out)?;
     }

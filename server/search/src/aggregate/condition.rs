@@ -46,7 +46,7 @@ impl Condition {
 
     /// Whether it is true of these properties. Leave out those that the document lacks.
     ///
-    /// A comparison with a missing property is false. Computing with one is the error `SEARCH_VALUE_NOT_FOUND`.
+    /// A comparison with a missing property is false. Computing with one is [`Error::MissingValue`].
     pub fn holds(&self, fields: Vec<(Bytes, Value)>) -> Result<bool> {
         self.evaluate(fields, Missing::False)
     }

@@ -298,13 +298,7 @@ fn combine(left: &mut Option<Value>, operator: &str, right: Option<Value>) -> Re
 }
 
 fn no_value(name: &[u8]) -> Error {
-    Error::coded(
-        "SEARCH_VALUE_NOT_FOUND",
-        format!(
-            "Could not find the value for a parameter name, consider using EXISTS if applicable for {}",
-            shown(name)
-        ),
-    )
+    Error::MissingValue(shown(name))
 }
 
 /// The number of a value that is not null.

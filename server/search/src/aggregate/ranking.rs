@@ -1,5 +1,7 @@
 //! Keeps the first items of a stream, in the order of their [ranks](crate::Value::write_rank).
 
+use std::collections::BTreeSet;
+
 use crate::error::{Error, Result};
 use crate::request::MAX_ROWS;
 use crate::source::Meter;
@@ -17,7 +19,11 @@ pub(super) struct Ranking<T> {
     /// How many of the entries are in order.
     sorted: usize,
     most: usize,
+    identity: Option<Identity<T>>,
 }
+
+/// Returns bytes that are equal for the items that count as the same.
+type Identity<T> = fn(&T) -> Vec<u8>;
 
 impl<T> Ranking<T> {
     pub(super) fn new(most: usize) -> Self {
@@ -25,6 +31,15 @@ impl<T> Ranking<T> {
             entries: Vec::new(),
             sorted: 0,
             most,
+            identity: None,
+        }
+    }
+
+    /// A ranking that keeps, of the items with the same identity, only the one with the least rank.
+    pub(super) fn distinct(most: usize, identity: Identity<T>) -> Self {
+        Self {
+            identity: Some(identity),
+            ..Self::new(most)
         }
     }
 
@@ -63,6 +78,14 @@ impl<T> Ranking<T> {
         meter.spend(count - self.sorted, 20 * u64::from((count + 1).ilog2()))?;
         self.entries.sort_by(|a, b| a.rank.cmp(&b.rank));
         self.entries.dedup_by(|a, b| a.rank == b.rank);
+        if let Some(identity) = self.identity {
+            // The identities take about as much memory as their items.
+            meter.hold(before)?;
+            meter.spend(before, 2)?;
+            let mut seen = BTreeSet::new();
+            self.entries.retain(|it| seen.insert(identity(&it.item)));
+            meter.release(before);
+        }
         self.entries.truncate(self.most);
         self.sorted = self.entries.len();
         meter.release(before - self.bytes());

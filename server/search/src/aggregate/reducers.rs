@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::{DEFAULT_ROWS, SortKey, property};
-use crate::args::Args;
+use crate::args::{Args, Grammar};
 use crate::error::{Error, Result, shown};
 
 /// The limits of Redis: on a sample, and on the fields, sort keys and rows of COLLECT.
@@ -58,6 +58,8 @@ pub(super) struct Reducer {
     pub(super) order: Vec<SortKey>,
     /// The positions of the values that it returns.
     pub(super) kept: Range<usize>,
+    /// COLLECT keeps only the first of the rows whose collected fields are equal.
+    pub(super) is_distinct: bool,
 }
 
 impl Reducer {
@@ -90,6 +92,7 @@ impl Reducer {
             quantile: 0.0,
             order: Vec::new(),
             kept: 0..usize::MAX,
+            is_distinct: false,
         };
         match method {
             Method::Count if list.is_empty() => {}
@@ -150,7 +153,7 @@ impl Reducer {
         Ok(())
     }
 
-    /// `FIELDS * | count property ... [SORTBY count property [ASC | DESC] ...] [LIMIT offset count]`
+    /// `FIELDS * | count property ... [DISTINCT] [SORTBY count property [ASC | DESC] ...] [LIMIT offset count]`
     fn parse_collect(&mut self, list: &mut Args<'_, '_>) -> Result {
         let bad = |word: &[u8], reason| {
             Error::argument(format!(
@@ -169,7 +172,11 @@ impl Reducer {
         }
         let mut limit = None;
         while let Some(word) = list.peek() {
-            match list.any_flag(&["FIELDS", "SORTBY", "LIMIT"]) {
+            match list.any_flag(&["FIELDS", "DISTINCT", "SORTBY", "LIMIT"]) {
+                Some("DISTINCT") if list.grammar < Grammar::Level17 => {
+                    return Err(bad(word, "Unknown argument"));
+                }
+                Some("DISTINCT") if !self.is_distinct => self.is_distinct = true,
                 Some("SORTBY") if self.order.is_empty() => {
                     self.order = collected_order(list.list()?)?
                 }

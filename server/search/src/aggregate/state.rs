@@ -35,6 +35,9 @@ impl State {
             Method::Max => Self::Folded(f64::NEG_INFINITY, f64::max),
             Method::Sum | Method::Mean | Method::Deviation => Self::Sums(Sums::default()),
             Method::Quantile => Self::Numbers(Vec::new()),
+            Method::Collect if reducer.is_distinct => {
+                Self::Ranked(Ranking::distinct(reducer.kept.end, identity))
+            }
             Method::CountDistinct
             | Method::List
             | Method::First
@@ -189,4 +192,22 @@ fn collected(row: &Row, names: &[Bytes], hidden: &BTreeSet<Bytes>) -> Value {
         [] => shown.cloned().collect(),
         names => names.iter().filter_map(named).collect(),
     })
+}
+
+/// Bytes that are equal for the values that a reply shows alike, in whichever order their fields come.
+fn identity(value: &Value) -> Vec<u8> {
+    let (kind, parts) = match value.shown() {
+        Value::List(list) => (b'[', Vec::from_iter(list.iter().map(identity))),
+        Value::Map(fields) => {
+            let named = |(name, value): &(Bytes, Value)| {
+                [Value::Text(name.clone()).rank(), identity(value)].concat()
+            };
+            let mut fields = Vec::from_iter(fields.iter().map(named));
+            fields.sort_unstable();
+            (b'{', fields)
+        }
+        single => return single.rank(),
+    };
+    // No rank begins with one of these bytes, so that no identity is a prefix of another.
+    [&[kind][..], &parts.concat(), b"]"].concat()
 }

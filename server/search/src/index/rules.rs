@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::values;
+use crate::args::Grammar;
 use crate::error::Result;
 use crate::request::KEY;
 use crate::schema::{Field, FieldKind, Schema};
@@ -62,13 +63,8 @@ impl Schema {
 
     pub(super) fn language_of(&self, document: &dyn Document) -> Language {
         let own = || {
-            Language::parse(values::string(
-                document
-                    .contents(self.language_field.as_ref()?)
-                    .ok()?
-                    .first()?,
-            )?)
-            .ok()
+            let contents = document.contents(self.language_field.as_ref()?).ok()?;
+            Language::parse(values::string(contents.first()?)?, Grammar::LATEST).ok()
         };
         own().unwrap_or(self.language)
     }

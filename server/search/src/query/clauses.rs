@@ -129,14 +129,14 @@ impl<'a> Parser<'_, 'a> {
             })?;
             return Ok(Clause::Shape(field, *relation, text));
         }
-        let least = self.bound("lower")?;
+        let least = self.bound()?;
         if matches!(
             (least, self.scanner.peek()),
             (Bound::Included(_), Some(b']'))
         ) {
             return Ok(Clause::Range(field, least, least));
         }
-        let most = self.bound("upper")?;
+        let most = self.bound()?;
         let (Bound::Included(longitude), Bound::Included(latitude), false) =
             (least, most, self.scanner.peek() == Some(b']'))
         else {
@@ -158,17 +158,10 @@ impl<'a> Parser<'_, 'a> {
         ))
     }
 
-    /// The lower or upper `end` of a range.
-    fn bound(&mut self, end: &str) -> Result<Bound<f64>> {
+    /// The lower or upper end of a range.
+    fn bound(&mut self) -> Result<Bound<f64>> {
         let is_excluded = self.scanner.eat("(");
-        let (sign, bound) = self.signed("a number", parse_bound).map_err(|error| {
-            match self.scanner.last_parameter {
-                Some((_, value)) => {
-                    Error::Reply(format!("{error}. Bad {end} range: {}", shown(value)))
-                }
-                None => error,
-            }
-        })?;
+        let (sign, bound) = self.signed("a number", parse_bound)?;
         let _ = self.scanner.eat(",") || self.scanner.eat("..");
         Ok(match bound.map(|it| sign * it) {
             Bound::Included(number) if is_excluded => Bound::Excluded(number),

@@ -15,7 +15,7 @@ use std::borrow::Cow;
 
 use super::words::number_length;
 use super::{Clause, Parameters, Query, Scanner};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::text;
 
 pub(super) struct Parser<'p, 'a> {
@@ -40,16 +40,7 @@ impl<'a> Query<'a> {
         // An empty query finds nothing.
         let filter = match parser.is_at_end() {
             true => Clause::Or(Vec::new()),
-            false => parser.clauses().map_err(|error| {
-                match dialect > 1 && parser.scanner.is_too_deep() {
-                    true => Error::Reply(error.to_string().replacen(
-                        "Syntax error",
-                        "Parser stack overflow",
-                        1,
-                    )),
-                    false => error,
-                }
-            })?,
+            false => parser.clauses()?,
         };
         let (nearest, vector) = parser
             .scanner

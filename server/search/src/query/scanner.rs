@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fmt::Display;
 
 use super::{Name, Parameters};
-use crate::error::{Error, Result, shown};
+use crate::error::{Error, Result, position, shown};
 use crate::text;
 
 /// The most brackets and operators around one clause.
@@ -79,13 +79,12 @@ impl<'p, 'a> Scanner<'p, 'a> {
     pub(crate) fn enter(&mut self) -> Result {
         self.depth += 1;
         match self.depth > MAX_DEPTH {
-            true => Err(self.error(format!("clauses may be nested {MAX_DEPTH} deep at most"))),
+            true => Err(Error::TooDeep {
+                position: position(self.text, self.offset()),
+                max_depth: MAX_DEPTH,
+            }),
             false => self.count(),
         }
-    }
-
-    pub(super) fn is_too_deep(&self) -> bool {
-        self.depth > MAX_DEPTH
     }
 
     pub(crate) fn leave(&mut self) {

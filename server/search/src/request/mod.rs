@@ -20,7 +20,7 @@ pub use self::search::Columns;
 pub(crate) use self::search::Search;
 pub(crate) use self::spelling::Spelling;
 pub use self::stage::Stage;
-use crate::args::Args;
+use crate::args::{Args, Grammar};
 use crate::error::{Error, Result};
 use crate::part::{Found, Part, Row};
 use crate::query::{Clause, Name, Query};
@@ -180,7 +180,19 @@ pub struct Request<'a> {
 impl<'a> Request<'a> {
     /// Parses the arguments of a command after the index's name.
     pub fn parse(verb: Verb, arguments: &'a [&'a [u8]], settings: &Settings) -> Result<Self> {
+        Self::check(verb, arguments, settings, Grammar::LATEST)
+    }
+
+    /// The same, but it refuses the options that are newer than `grammar`.
+    pub fn check(
+        verb: Verb,
+        arguments: &'a [&'a [u8]],
+        settings: &Settings,
+        grammar: Grammar,
+    ) -> Result<Self> {
         let args = &mut Args::new(arguments, "the command");
+        // Requests have the options and errors of level 16 at level 15 too.
+        args.grammar = grammar.max(Grammar::Level16);
         let (stage, is_profiled) = (Stage::parse(args)?, verb == Verb::Profile);
         let verb = if is_profiled {
             Verb::profiled(args)?

@@ -158,7 +158,7 @@ impl<'a> Options<'a> {
                     format!("No such language: `{}` is not supported", shown(name)),
                 )
             };
-            matching.language = Some(Language::parse(name).map_err(unknown)?);
+            matching.language = Some(Language::parse(name, args.grammar).map_err(unknown)?);
         } else if args.flag("SLOP") {
             matching.proximity.slop = Some(args.number()?)
                 .filter(|it| *it >= 0.0)

@@ -11,7 +11,7 @@ use bytes::Bytes;
 pub(crate) use self::vector::MAX_EF;
 pub use self::vector::{Graph, Metric, VectorSpec, VectorType};
 use crate::aggregate::Condition;
-use crate::args::Args;
+use crate::args::{Args, Grammar};
 use crate::error::{Error, Result, shown};
 use crate::shape::CoordinateSystem;
 use crate::text::{self, Language, STOP_WORDS};
@@ -156,23 +156,23 @@ impl FieldKind {
 impl Schema {
     /// Parses the arguments of FT.CREATE after the index's name. JSON paths are not checked.
     pub fn parse(arguments: &[&[u8]]) -> Result<Self> {
-        Self::check(arguments, true)
+        Self::check(arguments, Grammar::LATEST)
     }
 
-    /// The same for a new definition. Without `is_level_16`, it is refused exactly as members of level 15 refuse it.
-    pub fn check(arguments: &[&[u8]], is_level_16: bool) -> Result<Self> {
+    /// The same for a new definition. It is refused exactly as the members of that grammar's level refuse it.
+    pub fn check(arguments: &[&[u8]], grammar: Grammar) -> Result<Self> {
         if arguments.iter().map(|it| it.len() + 1).sum::<usize>() > MAX_BYTES {
             let text = format!(
                 "The definition of an index may have {} KB at most",
                 MAX_BYTES >> 10
             );
-            return Err(Error::limit(match is_level_16 {
+            return Err(Error::limit(match grammar >= Grammar::Level16 {
                 true => format!("{text}. Schema is limited to {MAX_FIELDS} fields"),
                 false => text,
             }));
         }
         let args = &mut Args::new(arguments, "FT.CREATE");
-        args.is_below_level = !is_level_16;
+        args.grammar = grammar;
         let mut schema = Self {
             key_type: KeyType::Hash,
             prefixes: Vec::new(),
@@ -256,8 +256,8 @@ impl Schema {
                     .map(Bytes::copy_from_slice),
             );
         } else if args.flag("LANGUAGE") {
-            self.language =
-                Language::parse(args.bytes()?).map_err(|it| invalid(args, it, "language"))?;
+            self.language = Language::parse(args.bytes()?, args.grammar)
+                .map_err(|it| invalid(args, it, "language"))?;
         } else if args.flag("SCORE") {
             self.score = factor(args).map_err(|it| invalid(args, it, "score"))?;
         } else if args.flag("SCORE_FIELD") {
@@ -287,7 +287,7 @@ impl Schema {
             self.has_own_stop_words = true;
         } else if let Some(option) = args.any_flag(FLAGS) {
             self.options.push(option);
-        } else if !args.is_below_level && args.any_flag(&["NOSCOREIDX", "ASYNC"]).is_some() {
+        } else if !args.is_level_15() && args.any_flag(&["NOSCOREIDX", "ASYNC"]).is_some() {
             // Old clients send these. Redis ignores them too.
         } else if args.is_empty() {
             return Err(Error::argument("No schema found"));
@@ -340,7 +340,7 @@ impl Field {
                 _ => CoordinateSystem::Spherical,
             }),
             Some(_) => FieldKind::Vector(VectorSpec::parse(args)?),
-            None if args.is_empty() && !args.is_below_level => {
+            None if args.is_empty() && !args.is_level_15() => {
                 return Err(Error::argument(format!(
                     "Field `{}` does not have a type",
                     shown(name)

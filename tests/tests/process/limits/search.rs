@@ -64,7 +64,7 @@ pub(super) const REASONS: &[(&str, &str)] = &[
     ),
     (
         "names are short and few",
-        "ft.aliasadd ft._aliasaddifnx ft.aliasupdate ft.aliasdel ft._aliasdelifx ft._list",
+        "ft.aliasadd ft._aliasaddifnx ft.aliasupdate ft.aliasdel ft._aliasdelifx ft.aliaslist ft._list",
     ),
     (
         "they add no word, and all words together have a limit",

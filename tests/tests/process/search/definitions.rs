@@ -1,9 +1,10 @@
 //! Synonyms, dictionaries, and the commands that alter, drop or flush indexes.
 
+use resp::Frame;
 use tests::process::{Client, Cluster, Server, until};
 
 use super::super::backups;
-use super::{create, expect, fill, restart, say, start};
+use super::{call, create, expect, fill, restart, say, start};
 
 const TEXTS: &str = "t PREFIX 1 t: SCHEMA text TEXT";
 const REFUSED: &str = "ERR SKIPINITIALSCAN is not supported";
@@ -130,6 +131,53 @@ fn all_regions_follow_words_new_fields_and_flushes() {
             ("FT._DICTLIST", "[]"),
             ("FT.SEARCH t *", "SEARCH_INDEX_NOT_FOUND"),
         ],
+    );
+}
+
+fn check_aliases(client: &mut Client) {
+    expect(
+        client,
+        &[
+            ("FT.ALIASLIST t", "[a b]"),
+            (
+                "FT.ALIASLIST a",
+                "SEARCH_INDEX_NOT_FOUND Index not found: a",
+            ),
+            ("EVAL return~redis.call('FT.ALIASLIST','u') 0", "[c]"),
+            ("MULTI", "OK"),
+            ("SET key 1", "QUEUED"),
+            ("FT.ALIASLIST u", "QUEUED"),
+            ("EXEC", "[OK [c]]"),
+        ],
+    );
+}
+
+#[test]
+fn every_node_lists_the_aliases_of_an_index_with_and_without_sharding() {
+    let cluster = Cluster::start(&[]);
+    let clients = &mut [0, 1, 2].map(|it| cluster.nodes[it].client());
+    create(&mut clients[0], TEXTS);
+    create(&mut clients[0], "u SCHEMA n TAG");
+    until("the level", || {
+        (say(&mut clients[0], "FT.ALIASLIST t") == "[]").then_some(())
+    });
+    for alias in ["b t", "c t", "a t", "c u"] {
+        expect(
+            &mut clients[0],
+            &[(&format!("FT.ALIASUPDATE {alias}"), "OK")],
+        );
+    }
+    clients.iter_mut().for_each(check_aliases);
+    expect(&mut clients[0], &[("RAFT.SHARD ON", "OK")]);
+    until("balance", || {
+        (clients[1].info("raft", "raft_sharding") == "balanced").then_some(())
+    });
+    clients.iter_mut().for_each(check_aliases);
+    expect(&mut clients[1], &[("FT.ALIASDEL a", "OK")]);
+    call(&mut clients[2], "HELLO 3");
+    assert_eq!(
+        call(&mut clients[2], "FT.ALIASLIST t"),
+        Frame::Set(vec![Frame::Bulk("b".into())])
     );
 }
 

@@ -150,10 +150,11 @@ fn dropping_an_index_with_its_keys_spares_all_others() {
 #[test]
 fn a_user_needs_all_keys_of_an_index() {
     let (_dir, server, mut admin) = start(1, &[]);
-    for (name, keys, search, drop) in [
-        ("some", "~d:0", "NOPERM", "NOPERM"),
-        ("reader", "%R~d:*", "[1 d:0]", "NOPERM"),
-        ("writer", "~d*", "[1 d:0]", "OK"),
+    expect(&mut admin, &[("FT.ALIASADD j i", "OK")]);
+    for (name, keys, search, aliases, drop) in [
+        ("some", "~d:0", "NOPERM", "NOPERM", "NOPERM"),
+        ("reader", "%R~d:*", "[1 d:0]", "[j]", "NOPERM"),
+        ("writer", "~d*", "[1 d:0]", "[j]", "OK"),
     ] {
         assert_eq!(
             admin.text(&["ACL", "SETUSER", name, "on", ">secret", "+@search", keys]),
@@ -165,6 +166,7 @@ fn a_user_needs_all_keys_of_an_index() {
                 (&format!("AUTH {name} secret"), "OK"),
                 ("FT.CREATE all SCHEMA n NUMERIC", "NOPERM"),
                 ("FT.SEARCH i * NOCONTENT", search),
+                ("FT.ALIASLIST i", aliases),
                 ("FT.DROPINDEX i DD", drop),
             ],
         );

@@ -329,7 +329,7 @@ impl<'a> Hybrid<'a> {
         let similarity = Similarity::parse(args)?;
         let (mut aggregation, mut combination, mut sorts) = (Aggregation::default(), None, true);
         while !args.is_empty() {
-            args.refuse(&["WITHCURSOR"])?;
+            args.refuse(&["WITHCURSOR", "EXPLAINSCORE"])?;
             if args.flag("COMBINE") {
                 check_option("COMBINE", combination.is_some(), args)?;
                 combination = Some(Combination::parse(args)?);

@@ -1,4 +1,4 @@
-use storage::level::{SEARCH, SEARCH_PAGES};
+use storage::level::{REDIS_8_10, SEARCH, SEARCH_PAGES};
 
 use super::*;
 
@@ -80,7 +80,13 @@ fn an_option_is_copied_or_keeps_its_index_out() {
         "{copied:?}"
     );
     let chinese = format!("{OF_KEYS} default_language chinese");
+    let [malay, tagalog] =
+        ["malay", "tagalog"].map(|it| format!("{OF_KEYS} default_language {it}"));
+    let copied = commands(&copy(REDIS_8_10, &malay, NUMBER, &[]));
+    assert!(copied[0].contains(" LANGUAGE malay "), "{copied:?}");
     for (copy, why) in [
+        (copy(SEARCH_PAGES, &malay, NUMBER, &[]), "needs a version"),
+        (copy(REDIS_8_10, &tagalog, NUMBER, &[]), "tagalog"),
         (copy(SEARCH, OF_KEYS, shape, &[]), "needs a version"),
         (copy(SEARCH, of_keys, NUMBER, &[]), "needs a version"),
         (copy(SEARCH_PAGES, &chinese, NUMBER, &[]), "chinese"),
