@@ -1,9 +1,10 @@
 //! Redis replicas get the commands of Redis 8.10 as older commands, with the same result.
 
+use resp::Frame;
 use tests::process::{Client, Server, until};
 
-fn say(client: &mut Client, command: &str) -> Vec<String> {
-    client.lines(&Vec::from_iter(command.split(' ')))
+fn say(client: &mut Client, command: &str) -> Frame {
+    client.call(&Vec::from_iter(command.split(' '))).unwrap()
 }
 
 #[test]
@@ -42,10 +43,11 @@ fn a_replica_reaches_the_same_data_without_the_new_commands() {
         }
     }
     for write in writes {
-        say(client, &write);
-        let written = say(client, "INCR writes");
+        let reply = say(client, &write);
+        assert!(!matches!(reply, Frame::Error(_)), "{write}: {reply:?}");
+        let written = client.text(&["INCR", "writes"]);
         until(&write, || {
-            (say(copy, "GET writes") == written).then_some(())
+            (copy.text(&["GET", "writes"]) == written).then_some(())
         });
         for read in [
             "LRANGE l 0 -1",
@@ -60,5 +62,5 @@ fn a_replica_reaches_the_same_data_without_the_new_commands() {
             assert_eq!(say(copy, read), say(client, read), "{read} after {write}");
         }
     }
-    assert_eq!(say(copy, "LLEN other"), ["16"]);
+    assert_eq!(copy.text(&["LLEN", "other"]), "16");
 }

@@ -489,7 +489,7 @@ fn features_of_redis_8_12_are_named() {
     for (encoding, finding) in [
         (
             bulk("listpackex"),
-            "OBSTACLE features: expiring set members of Redis 8.12: keys in the sample (1)",
+            "OBSTACLE features: expiring set members of Redis 8.12: keys in the sample (2)",
         ),
         (
             bulk("hashtable"),
@@ -503,7 +503,7 @@ fn features_of_redis_8_12_are_named() {
         let replies = vec![("TYPE", line("+set")), ("OBJECT ENCODING", encoding)];
         assert_has(
             &report(expiring, "", replies),
-            &[finding, "ok types: set (1)"],
+            &[finding, "ok types: set (2)"],
         );
     }
     let hidden = report("blessed_keys:3", "", vec![("CONFIG", line("-NOPERM no"))]);

@@ -81,8 +81,12 @@ const INCREMENT: &str = "TS.INCRBY hits 1 LABELS page home TIMESTAMP 17000000000
 
 /// The time that Redis has appended to [`INCREMENT`] is that of the sample, and is not a label.
 fn assert_incremented(client: &mut Client) {
-    becomes(client, "TS.QUERYINDEX page=home TIMESTAMP=", "hits");
-    assert!(say(client, "TS.GET hits").contains("1700000000000"));
+    becomes(client, "EXISTS hits", "1");
+    let without_label = ["TS.QUERYINDEX", "page=home", "TIMESTAMP="];
+    assert_eq!(client.lines(&without_label), ["hits"]);
+    let sample = client.call(&["TS.GET", "hits"]).unwrap();
+    let time = sample.as_slice().unwrap()[0].as_integer();
+    assert_eq!(time, Some(1_700_000_000_000));
 }
 
 #[test]
