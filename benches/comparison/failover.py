@@ -105,12 +105,12 @@ def _try(session: Session, plan: Plan, setup: Setup, fault: str) -> Trial | None
 @contextmanager
 def _started(session: Session, setup: Setup, proxied: bool) -> Iterator[tuple[Group, Callable[[], Server | None]]]:
     """Three servers, and a function that finds the one that has taken over from the first."""
-    launcher = session.launcher
+    launcher, delay_seconds = session.launcher, 0 if proxied else None
     if setup.sentinel:
-        with launcher.replicas(setup.contender, proxied) as group, sentinel.watching(launcher, setup.sentinel, group) as sentinels:
+        with launcher.replicas(setup.contender, delay_seconds) as group, sentinel.watching(launcher, setup.sentinel, group) as sentinels:
             yield group, partial(sentinel.promoted, sentinels, group)
     else:
-        with launcher.cluster(setup.contender, 0 if proxied else None) as group:
+        with launcher.cluster(setup.contender, delay_seconds) as group:
             for node in group.servers:
                 node.wait_until_ready()
             group.find_leader()

@@ -60,10 +60,13 @@ class Launcher:
 
     base: Path
     waits_for_rest: bool
+    # Each new server gets the next of these file systems, instead of a directory in `base`.
+    volumes: Iterator[Path] | None = None
 
     def directory(self, in_memory: bool = False) -> Path:
         """A new, empty directory."""
-        return Path(tempfile.mkdtemp(prefix="tinykv-bench-", dir=MEMORY_FILESYSTEM if in_memory else self.base))
+        base = next(self.volumes) if self.volumes else self.base
+        return Path(tempfile.mkdtemp(prefix="tinykv-bench-", dir=MEMORY_FILESYSTEM if in_memory else base))
 
     @contextmanager
     def single(self, contender: Contender, *options: str, port: int | None = None) -> Iterator[Group]:
@@ -73,13 +76,13 @@ class Launcher:
             yield group
 
     @contextmanager
-    def replicas(self, contender: Contender, proxied: bool = False, directives: Sequence[str] = ()) -> Iterator[Group]:
-        """A primary with two replicas. If `proxied`, they reach it through the group's only proxy."""
+    def replicas(self, contender: Contender, delay_seconds: float | None = None, directives: Sequence[str] = ()) -> Iterator[Group]:
+        """A primary with two replicas. With a delay, even of 0, they reach it through the group's only proxy."""
         options = directives if contender.is_kvrocks else (*SYNC_AT_ONCE, *directives)
         with self.single(contender, *options) as group:
             port = group.leader.port
-            if proxied:
-                group.proxies.append(Proxy(free_ports(1)[0], port))
+            if delay_seconds is not None:
+                group.proxies.append(Proxy(free_ports(1)[0], port, delay_seconds))
                 port = group.proxies[0].port
             for _ in range(NODES - 1):
                 self._add(group, contender, [*options, "--replicaof", f"127.0.0.1 {port}"])
@@ -138,9 +141,11 @@ class Launcher:
             group.find_leader()
             yield group
 
-    def three(self, contender: Contender, directives: Sequence[str] = ()) -> AbstractContextManager[Group]:
-        """Three servers, replicated in their own way."""
-        return self.cluster(contender, directives=directives) if contender.is_tinykv else self.replicas(contender, directives=directives)
+    def three(
+        self, contender: Contender, directives: Sequence[str] = (), delay_seconds: float | None = None
+    ) -> AbstractContextManager[Group]:
+        """Three servers, replicated in their own way. The delay applies in each direction."""
+        return (self.cluster if contender.is_tinykv else self.replicas)(contender, delay_seconds, directives)
 
     def join(self, cluster: Group, in_memory: bool) -> Server:
         """Adds a node and does not wait for it. It gets only the CPU time that the others leave, as if it had its own machine."""

@@ -27,6 +27,9 @@ class Plan:
     watched_seconds: float = 5
     # The length of each sample at the same promise.
     promise_seconds: float = 1.5
+    # The request rates at which latency is measured, and the length of each sample.
+    latency_rates: tuple[int, ...] = (1000, 4000)
+    latency_seconds: float = 6
     # How long clients write before the primary fails.
     writing_seconds: float = 0.5
     # For data beyond memory: what a server may take, and the size of the data.
@@ -56,6 +59,8 @@ SMOKE = Plan(
     idle_seconds=0,
     watched_seconds=0.1,
     promise_seconds=0.1,
+    latency_rates=(200,),
+    latency_seconds=0.5,
     writing_seconds=0.1,
     data_mb=2,
     workload_divisor=200,

@@ -26,12 +26,17 @@ FSYNC_PROBES = 200
 class Machine:
     """The facts that figures depend on."""
 
+    host: str
     system: str
     processor: str
     cores: int | None
     filesystem: str
     fdatasync_us: float
     load_before: float
+
+    def __str__(self) -> str:
+        """What stays the same from run to run, and tells one machine from another."""
+        return f"{self.host} ({self.system}, {self.cores} cores of {self.processor}, {self.filesystem})"
 
 
 @dataclass(frozen=True)
@@ -91,7 +96,7 @@ def start(given: argparse.Namespace, smoke: bool = False) -> Iterator[Session]:
     with tempfile.TemporaryDirectory(prefix="run-", dir=given.dir.resolve(), ignore_cleanup_errors=True) as folder:
         base = Path(folder)
         system = f"{platform.system()} {platform.release()}"
-        machine = Machine(system, _processor(), os.cpu_count(), _filesystem(base), _fdatasync_us(base), os.getloadavg()[0])
+        machine = Machine(platform.node(), system, _processor(), os.cpu_count(), _filesystem(base), fdatasync_us(base), os.getloadavg()[0])
         session = Session(tinykv, rivals, Launcher(base, waits_for_rest=not smoke), machine)
         _print_preface(session, smoke)
         yield session
@@ -132,7 +137,7 @@ def _filesystem(directory: Path) -> str:
     return next(types[folder] for folder in (directory, *directory.parents) if folder in types)
 
 
-def _fdatasync_us(directory: Path) -> float:
+def fdatasync_us(directory: Path) -> float:
     """The median time to make 4 KB durable that were just appended."""
     seconds = []
     with tempfile.NamedTemporaryFile(dir=directory, buffering=0) as file:

@@ -1,7 +1,7 @@
 """The generated blocks of the pages on performance. Each function returns the lines of one."""
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from statistics import median
 
 from ..beyond_memory import VALUE_BYTES as LARGE_VALUE_BYTES
@@ -9,14 +9,13 @@ from ..data import VALUE_BYTES
 from ..failover import CUT, KILL
 from ..follower_reads import AT_A_FOLLOWER, AT_THE_LEADER, BESIDE_WRITERS, FORWARDED
 from ..memory import AT_THE_PEAK, ITEMS
+from ..open_loop import CONNECTIONS
 from ..redis_benchmark import CLIENTS
 from ..sentinel import DOWN_AFTER_MS
 from ..tables import NOTHING, Figures, mean_ratio, ratio, ratios_by_round, with_spread
 from ..turns import DEPTHS
 from ..writers import WRITERS
 from .samples import Build, Measured, Run
-
-NOT_MEASURED = ["Not measured yet. `benches/report.py` writes the results here."]
 
 MEAN_LABEL = "**Geometric mean**"
 
@@ -62,6 +61,12 @@ def hardware(part: Measured) -> str:
     return f"{part.machine.cores} cores of {part.machine.processor}"
 
 
+def source(part: Measured) -> str:
+    """The last line of a block. It names the commit and the machine, because each part can be measured on its own."""
+    baselines = f", compared with {' and '.join(part.rivals)}" if 0 < len(part.rivals) < 3 else ""
+    return f"Commit {Build.of(part.version_line)}{baselines} on {hardware(part)}. Rounds: {part.plan.rounds}."
+
+
 def _label(row: str) -> str:
     return f"{command_of(row)}, {pipelining(depth_of(row))}"
 
@@ -87,6 +92,29 @@ def setup(run: Run) -> list[str]:
     return table(["Item", "Setup"], rows, text_columns=2)
 
 
+def latency(part: Measured) -> list[str]:
+    """A line for each rate and server."""
+    fields = ("set_p50_ms", "set_p99_ms", "get_p50_ms", "get_p99_ms")
+    columns = {field: part.figures(field) for field in fields}
+
+    def cell(field: str, rate: str, name: str) -> str:
+        values = columns[field][rate][name]
+        return with_spread(median(values), values, ".1f") if "p99" in field else f"{median(values):.1f}"
+
+    rows = [
+        [product(name), f"{int(rate):,}", *(cell(field, rate, name) for field in fields)]
+        for rate, by_name in columns[fields[0]].items()
+        for name in by_name
+    ]
+    head = ["Server", "Requests/s", *(f"{command} {percentile} (ms)" for command in ("SET", "GET") for percentile in ("p50", "p99"))]
+    notes = [
+        f"**Emulated.** As measured before the run, a round trip takes {part.samples['round_trip_ms']:.1f} ms,"
+        f" and an `fdatasync` of 4 KB appended to a file takes {part.samples['fdatasync_ms']:.1f} ms.",
+        f"Each sample lasts {part.plan.latency_seconds:g} s, and uses up to {CONNECTIONS} connections.",
+    ]
+    return [*table(head, rows), "", *notes]
+
+
 def one_node(part: Measured) -> list[str]:
     """A table for each pipeline depth, with a line for each command."""
     rates, all_ratios = part.figures("rps"), [part.ratios(field) for field in ("rps", "p99_ms", "cpu_us")]
@@ -97,7 +125,7 @@ def one_node(part: Measured) -> list[str]:
         body = [[command_of(row), f"{median(rates[row][part.tinykv]):,.0f}", *(f"{each[row]:.2f}" for each in all_ratios)] for row in rows]
         means = [MEAN_LABEL, "", *(f"**{mean_ratio([each[row] for row in rows]):.2f}**" for each in all_ratios)]
         lines += [*table([f"Command, {pipelining(depth)}", "TinyKV (requests/s)", *ratio_heads], [*body, means]), ""]
-    return [*lines, f"Rounds: {part.plan.rounds}."]
+    return lines[:-1]
 
 
 def rates_and_costs(part: Measured) -> list[str]:
@@ -120,7 +148,7 @@ def follower_reads(part: Measured) -> list[str]:
         shares = [NOTHING if row == BESIDE_WRITERS else f"{ratio(cpu[row][way], cpu[row][AT_THE_LEADER]):.2f}" for way in ways]
         rows.append([label, *shares, *(f"{median(p50[row][way]):.2f} / {median(p99[row][way]):.2f}" for way in ways)])
     head = [f"{what}, {way}" for what in ("Leader CPU ratio", "p50 / p99 latency (ms)") for way in ways.values()]
-    return [*table(["Workload", *head], rows), "", f"Commit {Build.of(part.version_line)}. Rounds: {part.plan.rounds}."]
+    return table(["Workload", *head], rows)
 
 
 def same_promise(part: Measured) -> list[str]:
@@ -145,7 +173,7 @@ def failover(part: Measured) -> list[str]:
     rows = [[product(name), *cells(CUT, name), *cells(KILL, name)] for name in lost[CUT]]
     head = [f"{fault}: {what}" for fault in ("Network partition", "Primary killed") for what in ("writes lost", "failover time (s)")]
     notes = [
-        f"Trials per fault: {part.plan.rounds}. The write counts are totals of all trials, and include only acknowledged writes.",
+        "Each round is one trial per fault. The write counts are totals of all trials, and include only acknowledged writes.",
         f"{WRITERS} clients write concurrently. Sentinel runs with `down-after-milliseconds {DOWN_AFTER_MS}`.",
     ]
     return [*table(["Server", *head], rows), "", *notes]
@@ -157,7 +185,7 @@ def beyond_memory(part: Measured) -> list[str]:
     notes = [
         f"The data set is {part.plan.data_mb} MB, in values of {LARGE_VALUE_BYTES:,} bytes.",
         f"Each server is configured to use {part.plan.memory_mb} MB of memory.",
-        f"Peak resident memory: {peaks}. Commit {Build.of(part.version_line)}.",
+        f"Peak resident memory: {peaks}.",
     ]
     return [*rates_and_costs(part), "", *notes]
 
@@ -178,7 +206,7 @@ def memory(part: Measured) -> list[str]:
     rows.append([MEAN_LABEL, *[""] * (len(part.rivals) + 1), f"**{at_rest:.2f}**", "", f"**{peak:.1f}**"])
     servers = [f"{product(name)}, idle (bytes)" for name in (*part.rivals, part.tinykv)]
     head = ["Item", *servers, "Idle memory vs best baseline", "TinyKV, peak (bytes)", "Peak memory vs best baseline"]
-    return [*table(head, rows), "", f"Commit {Build.of(part.version_line)}. Rounds: {part.plan.rounds}."]
+    return table(head, rows)
 
 
 def cache(part: Measured) -> list[str]:
@@ -200,23 +228,4 @@ def cache(part: Measured) -> list[str]:
         "Peak memory (MB)",
         f"Peak memory vs {product(rival)}",
     ]
-    note = f"Commit {Build.of(part.version_line)}, compared with {rival} on {hardware(part)}. Rounds: {part.plan.rounds}."
-    return [*table(head, rows), "", note]
-
-
-OF_PARTS: dict[str, Callable[[Measured], list[str]]] = {
-    "one-node": one_node,
-    "three-nodes": rates_and_costs,
-    "follower-reads": follower_reads,
-    "same-promise": same_promise,
-    "placed": rates_and_costs,
-    "failover": failover,
-    "beyond-memory": beyond_memory,
-    "memory": memory,
-}
-
-
-def all_blocks(run: Run) -> dict[str, list[str]]:
-    """The lines of every block of docs/performance.md, by its name."""
-    of_parts = {name: block(run[name]) if name in run else NOT_MEASURED for name, block in OF_PARTS.items()}
-    return {"setup": setup(run) if run else NOT_MEASURED} | of_parts
+    return table(head, rows)

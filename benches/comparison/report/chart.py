@@ -86,23 +86,22 @@ def _section(
 
 def chart(run: Run) -> str:
     """The text of the SVG file."""
-    shapes: list[str] = []
     top = MARGIN - 4
-    if rows := speeds(run):
-        bars = [[(result.throughput_ratio, str(result)) for result in row.results] for row in rows]
-        ratios = Panel("Higher is better. The dashed line marks equal throughput.", bars, mark=1)
-        labels = [(f"{row.setup}: {row.commands}", f"vs {row.baseline}") for row in rows]
-        legend = [pipelining(depth).capitalize() for depth in DEPTHS]
-        shapes, top = _section(top, "Throughput of TinyKV, as a ratio to the other server", legend, labels, [ratios])
-    if part := run.get("failover"):
-        servers = failovers(part)
-        lost = [[(server.lost[fault], f"{server.lost[fault]:,}") for fault in (CUT, KILL)] for server in servers]
-        seconds = [[(server.seconds[fault], f"{server.seconds[fault]:.2f}") for fault in (CUT, KILL)] for server in servers]
-        panels = [Panel(f"Acknowledged writes lost in {part.plan.rounds} trials", lost), Panel("Failover time (s)", seconds)]
-        labels_of_servers = [[servers[0].name], *([server.name, f"Sentinel timeout: {DOWN_AFTER_MS} ms"] for server in servers[1:])]
-        more, top = _section(top, "Failover under load", ("Network partition", "Primary killed"), labels_of_servers, panels)
-        shapes += more
-    for note in origin(run) if run else ["Not measured yet."]:
+    rows = speeds(run)
+    bars = [[(result.throughput_ratio, str(result)) for result in row.results] for row in rows]
+    ratios = Panel("Higher is better. The dashed line marks equal throughput.", bars, mark=1)
+    labels = [(f"{row.setup}: {row.commands}", f"vs {row.baseline}") for row in rows]
+    legend = [pipelining(depth).capitalize() for depth in DEPTHS]
+    shapes, top = _section(top, "Throughput of TinyKV, as a ratio to the other server", legend, labels, [ratios])
+    part = run["failover"]
+    servers = failovers(part)
+    lost = [[(server.lost[fault], f"{server.lost[fault]:,}") for fault in (CUT, KILL)] for server in servers]
+    seconds = [[(server.seconds[fault], f"{server.seconds[fault]:.2f}") for fault in (CUT, KILL)] for server in servers]
+    panels = [Panel(f"Acknowledged writes lost in {part.plan.rounds} trials", lost), Panel("Failover time (s)", seconds)]
+    labels_of_servers = [[servers[0].name], *([server.name, f"Sentinel timeout: {DOWN_AFTER_MS} ms"] for server in servers[1:])]
+    more, top = _section(top, "Failover under load", ("Network partition", "Primary killed"), labels_of_servers, panels)
+    shapes += more
+    for note in origin(run):
         shapes.append(_text(MARGIN, top + 10, note, "note"))
         top += NOTE_HEIGHT
     height = top - NOTE_HEIGHT + 10 + MARGIN

@@ -10,7 +10,7 @@ from ..redis_benchmark import CLIENTS
 from ..sentinel import DOWN_AFTER_MS
 from ..tables import NOTHING, divide, mean_ratio
 from ..turns import DEPTHS
-from .blocks import NOT_MEASURED, command_of, depth_of, fastest_rival, hardware, product, table
+from .blocks import command_of, depth_of, fastest_rival, hardware, product, table
 from .samples import Build, Measured, Run
 
 CHART_LINK = "![Throughput, lost writes and failover time of TinyKV compared with other servers](docs/performance.svg)"
@@ -20,6 +20,9 @@ INTRODUCTION = [
     "Higher is better for throughput, and lower is better for latency. A pipeline depth of 1 means no pipelining.",
     'The "worst" or "worse" command is the command with the lowest throughput ratio.',
 ]
+
+# The parts that the headline and the chart show.
+HEADLINE_PARTS = ("one-node", "three-nodes", "same-promise", "placed", "beyond-memory", "failover")
 
 HEAD = ["Comparison", "Command", "Pipeline depth", "TinyKV (requests/s)", "Baseline (requests/s)", "Throughput ratio", "p99 latency ratio"]
 
@@ -72,23 +75,18 @@ class Failover:
 
 
 def speeds(run: Run) -> list[Speed]:
-    """The comparisons of the parts that were measured."""
-    found, worse = [], "worse of SET and GET"
-    if part := run.get("one-node"):
-        count = len(part.ratios("rps")) // len(DEPTHS)
-        found.append(Speed("1 node", "Redis", f"mean of {count} commands", [_mean(part, depth) for depth in DEPTHS]))
-        found.append(Speed("1 node", "Redis", f"worst of {count} commands", _worst(part)))
-    if part := run.get("three-nodes"):
-        found.append(Speed("3 nodes", "Redis with 2 asynchronous replicas", worse, _worst(part)))
-    if part := run.get("same-promise"):
-        pairs = [(median(rates[part.tinykv]), median(fastest_rival(rates))) for rates in part.figures().values()]
-        results = [Result(divide(*rps), rps) for rps in pairs]
-        found.append(Speed("3 nodes", "Redis waiting for a replica's fsync (WAITAOF)", "SET", results))
-    if part := run.get("placed"):
-        found.append(Speed("6 nodes, 3 replicas per shard", "Redis Cluster with asynchronous replicas", worse, _worst(part)))
-    if part := run.get("beyond-memory"):
-        found.append(Speed("1 node, data larger than memory", "Kvrocks", worse, _worst(part)))
-    return found
+    """The comparisons of throughput."""
+    one, waiting, worse = run["one-node"], run["same-promise"], "worse of SET and GET"
+    count = len(one.ratios("rps")) // len(DEPTHS)
+    pairs = [(median(rates[waiting.tinykv]), median(fastest_rival(rates))) for rates in waiting.figures().values()]
+    return [
+        Speed("1 node", "Redis", f"mean of {count} commands", [_mean(one, depth) for depth in DEPTHS]),
+        Speed("1 node", "Redis", f"worst of {count} commands", _worst(one)),
+        Speed("3 nodes", "Redis with 2 asynchronous replicas", worse, _worst(run["three-nodes"])),
+        Speed("3 nodes", "Redis waiting for a replica's fsync (WAITAOF)", "SET", [Result(divide(*rps), rps) for rps in pairs]),
+        Speed("6 nodes, 3 replicas per shard", "Redis Cluster with asynchronous replicas", worse, _worst(run["placed"])),
+        Speed("1 node, data larger than memory", "Kvrocks", worse, _worst(run["beyond-memory"])),
+    ]
 
 
 def _ratios_at(part: Measured, field: str, depth: int) -> dict[str, float]:
@@ -138,8 +136,6 @@ def origin(run: Run) -> list[str]:
 
 def headline(run: Run) -> list[str]:
     """The lines of README's block."""
-    if not run:
-        return NOT_MEASURED
     rows = []
     for speed in speeds(run):
         for depth, result in zip(DEPTHS, speed.results, strict=True):
@@ -151,9 +147,7 @@ def headline(run: Run) -> list[str]:
         "  The WAITAOF rows use a slower load generator, so do not compare their requests/s with other rows.",
         *(f"- {sentence}" for sentence in origin(run)),
     ]
-    if part := run.get("failover"):
-        lines += ["", *_failover_table(part)]
-    return lines
+    return [*lines, "", *_failover_table(run["failover"])]
 
 
 def _failover_table(part: Measured) -> list[str]:
@@ -176,13 +170,6 @@ def _failover_table(part: Measured) -> list[str]:
 CACHE_PARTS = {"memory-only": "memory-only yes", "cache": "appendfsync everysec"}
 
 
-def cache_warning(run: Run, what: str) -> list[str]:
-    """A paragraph that warns if the parts of a cache come from different processors. `what` names their rows or tables."""
-    if len({run[name].machine.processor for name in CACHE_PARTS if name in run}) < 2:
-        return []
-    return ["", f"**The two {what} were measured on different processors, so they cannot be compared with each other.**"]
-
-
 def cache_headline(run: Run) -> list[str]:
     """The lines of README's block on a cache."""
 
@@ -190,9 +177,7 @@ def cache_headline(run: Run) -> list[str]:
         worst = max(ratios, key=ratios.__getitem__)
         return [f"{mean_ratio(list(ratios.values())):.1f}", f"{ratios[worst]:.1f} ({worst})"]
 
-    parts = {directive: run[name] for name, directive in CACHE_PARTS.items() if name in run}
-    if not parts:
-        return NOT_MEASURED
+    parts = {directive: run[name] for name, directive in CACHE_PARTS.items()}
     rows = [
         [f"`{directive}`", hardware(part), *cells(part.ratios("cpu_us")), *cells(part.ratios("peak_mb"))]
         for directive, part in parts.items()
@@ -204,5 +189,4 @@ def cache_headline(run: Run) -> list[str]:
         f"{workloads}. A ratio is TinyKV's usage divided by Redis's, so lower is better.",
         "",
         *table(["TinyKV setting", "Hardware", *head], rows, text_columns=2),
-        *cache_warning(run, "rows"),
     ]

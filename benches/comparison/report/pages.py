@@ -1,15 +1,17 @@
-"""Writes the figures into README.md and the two pages on performance, and the chart beside them."""
+"""Writes the figures into the pages, and the chart beside them. A block whose parts have no samples keeps its text."""
 
 import re
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
 from pathlib import Path
 
 from ..contenders import ROOT
-from .blocks import NOT_MEASURED, all_blocks, cache
+from . import blocks
 from .chart import chart
-from .headline import CACHE_PARTS, cache_headline, cache_warning, headline
-from .samples import Run
+from .headline import CACHE_PARTS, HEADLINE_PARTS, cache_headline, headline
+from .parts import PARTS
+from .samples import Measured, Run
 
 README = Path("README.md")
 PAGE = Path("docs/performance.md")
@@ -21,17 +23,51 @@ MOST_PAGE_BYTES = 18_000
 BLOCK = re.compile(r"^<!-- figures: (\S+) -->\n.*?^<!-- /figures -->$", re.MULTILINE | re.DOTALL)
 
 
+@dataclass(frozen=True)
+class Block:
+    """Generated lines, and the parts that they show."""
+
+    parts: Collection[str]
+    lines: Callable[[Run], list[str]]
+
+
+def _of_parts(tables: Mapping[str, Callable[[Measured], list[str]]]) -> dict[str, Block]:
+    """Blocks that each show the part of the same name, and end with its source."""
+
+    def block(name: str) -> Block:
+        def lines(run: Run) -> list[str]:
+            shown = tables[name](run[name])
+            return [*shown, *([""] if shown[-1].startswith(("|", "- ", "  ")) else []), blocks.source(run[name])]
+
+        return Block([name], lines)
+
+    return {name: block(name) for name in tables}
+
+
+PAGES = {
+    README: {"headline": Block(HEADLINE_PARTS, headline), "cache": Block(CACHE_PARTS, cache_headline)},
+    PAGE: {"setup": Block(PARTS, blocks.setup)}
+    | _of_parts(
+        {
+            "latency": blocks.latency,
+            "one-node": blocks.one_node,
+            "three-nodes": blocks.rates_and_costs,
+            "same-promise": blocks.same_promise,
+            "failover": blocks.failover,
+            "memory": blocks.memory,
+            "beyond-memory": blocks.beyond_memory,
+            "placed": blocks.rates_and_costs,
+        }
+    ),
+    FEATURES: _of_parts({"memory-only": blocks.cache, "cache": blocks.cache, "follower-reads": blocks.follower_reads}),
+}
+
+
 def filled(run: Run) -> dict[Path, str]:
     """The new text of each file. Exits if a page lacks a block, or would be too large."""
-    caches = {name: cache(run[name]) if name in run else NOT_MEASURED for name in CACHE_PARTS}
-    # The warning follows the second of the two tables.
-    caches["cache"] = [*caches["cache"], *cache_warning(run, "cache tables")]
-    texts = {
-        README: _fill(README, {"headline": headline(run), "cache": cache_headline(run)}),
-        PAGE: _fill(PAGE, all_blocks(run)),
-        FEATURES: _fill(FEATURES, caches),
-        CHART: chart(run),
-    }
+    texts = {path: _fill(path, run) for path in PAGES}
+    if all(name in run for name in HEADLINE_PARTS):
+        texts[CHART] = chart(run)
     if (size := len(texts[PAGE].encode())) > MOST_PAGE_BYTES:
         sys.exit(f"{PAGE} would have {size:,} bytes, and may have {MOST_PAGE_BYTES:,}. Nothing is written. Shorten its text.")
     return texts
@@ -45,11 +81,18 @@ def write(run: Run, root: Path) -> None:
         print(f"wrote {root / path}, {len(text.encode()):,} bytes")
 
 
-def _fill(path: Path, blocks: Mapping[str, list[str]]) -> str:
-    text = (ROOT / path).read_text()
-    if sorted(found := BLOCK.findall(text)) != sorted(blocks):
+def _fill(path: Path, run: Run) -> str:
+    text, wanted = (ROOT / path).read_text(), PAGES[path]
+    if sorted(found := BLOCK.findall(text)) != sorted(wanted):
         sys.exit(
-            f"{path} needs each of these blocks once: {', '.join(blocks)}. It has: {', '.join(found) or 'none'}.\n"
+            f"{path} needs each of these blocks once: {', '.join(wanted)}. It has: {', '.join(found) or 'none'}.\n"
             "A block stands between the lines <!-- figures: NAME --> and <!-- /figures -->."
         )
-    return BLOCK.sub(lambda block: "\n".join([f"<!-- figures: {block[1]} -->", *blocks[block[1]], "<!-- /figures -->"]), text)
+
+    def replacement(old: re.Match[str]) -> str:
+        block = wanted[old[1]]
+        if not all(name in run for name in block.parts):
+            return old[0]
+        return "\n".join([f"<!-- figures: {old[1]} -->", *block.lines(run), "<!-- /figures -->"])
+
+    return BLOCK.sub(replacement, text)

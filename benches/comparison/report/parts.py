@@ -4,11 +4,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from .. import cluster, memory, speed, workloads
+from .. import cluster, memory, speed, volumes, workloads
 from ..beyond_memory import beyond_memory
 from ..conda import KVROCKS, REDIS, VALKEY, Package
 from ..failover import failovers
 from ..follower_reads import follower_reads
+from ..latency import latency
 from ..plan import SMOKE, Plan
 from ..promise import same_promise
 from ..session import Session
@@ -25,6 +26,8 @@ class Part:
     rivals: tuple[Package, ...]
     # The fields of `Plan` that differ from FULL. A smoke run takes only `rows`.
     sizes: dict[str, Any] = field(default_factory=dict)
+    # Lists what the part needs, and this machine does not have.
+    missing: Callable[[], list[str]] = list
 
     def plan(self, smoke: bool) -> Plan:
         """The sizes of this part."""
@@ -34,6 +37,7 @@ class Part:
 
 # In the order of the run.
 PARTS = {
+    "latency": Part(latency, (REDIS,), missing=volumes.missing),
     "failover": Part(failovers, (REDIS, VALKEY, KVROCKS)),
     "same-promise": Part(same_promise, (REDIS,)),
     "three-nodes": Part(cluster.replicated, (REDIS, VALKEY)),

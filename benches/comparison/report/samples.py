@@ -2,6 +2,7 @@
 
 import json
 import re
+import sys
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -68,9 +69,14 @@ def save(folder: Path, part: str, measured: Measured) -> None:
 
 
 def load(folder: Path) -> Run:
-    """All parts that the folder has."""
+    """All parts that the folder has. Exits unless they are from one commit and one machine."""
     run = {}
     for path in sorted(folder.glob("*.json")):
         fields = json.loads(path.read_text())
-        run[path.stem] = Measured(**fields | {"machine": Machine(**fields["machine"]), "plan": Plan(**fields["plan"])})
+        plan: dict[str, Any] = {name: tuple(size) if isinstance(size, list) else size for name, size in fields["plan"].items()}
+        run[path.stem] = Measured(**fields | {"machine": Machine(**fields["machine"]), "plan": Plan(**plan)})
+    sources = {name: f"commit {Build.of(part.version_line)} on {part.machine}" for name, part in run.items()}
+    if len(set(sources.values())) > 1:
+        listed = "".join(f"\n  {name}: {source}" for name, source in sources.items())
+        sys.exit(f"The samples in {folder} are not all from one commit and one machine:{listed}")
     return run
