@@ -85,15 +85,18 @@ impl Blocking {
     }
 }
 
+/// A command's name and arguments.
+pub type OwnedArguments = Vec<Vec<u8>>;
+
 /// How a blocking read of one key fixes its position before it waits, and what it replies if the wait ends without enough data.
 #[derive(Debug)]
 pub struct ReadCursor {
     /// The name of the command that reads the key's current position.
     pub position: &'static str,
     /// Builds the command that waits, from the client's arguments and the reply to `position`. It replies with null if it must wait.
-    pub waiting_form: fn(&[&[u8]], &[u8]) -> Vec<Vec<u8>>,
+    pub waiting_form: fn(&[&[u8]], &[u8]) -> OwnedArguments,
     /// Builds the command that reads whatever is there, from the waiting form.
-    pub final_form: fn(&[&[u8]]) -> Vec<Vec<u8>>,
+    pub final_form: fn(&[&[u8]]) -> OwnedArguments,
 }
 
 /// Checks the keys of a request for data. The arguments begin with the name.

@@ -70,10 +70,13 @@ impl FieldsetCommand {
     }
 }
 
+/// The encoded fields of each fieldset.
+type FieldsetsByName = BTreeMap<Box<[u8]>, Arc<[u8]>>;
+
 /// The fieldsets of a connection or script, by name. A clone is cheap, and is copied when it changes.
 #[derive(Clone, Default)]
 pub struct Fieldsets {
-    by_name: Option<Arc<BTreeMap<Box<[u8]>, Arc<[u8]>>>>,
+    by_name: Option<Arc<FieldsetsByName>>,
     memory_bytes: usize,
 }
 
