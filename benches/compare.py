@@ -7,33 +7,19 @@ from collections.abc import Callable, Mapping
 from dataclasses import asdict, fields, replace
 from pathlib import Path
 
-from comparison import cluster, memory, speed, workloads
-from comparison.follower_reads import follower_reads
+from comparison import cluster, speed, workloads
 from comparison.plan import SMOKE, Plan
-from comparison.read_leases import read_leases
 from comparison.session import Session, arguments, positive, start
 
 # Each part prints its tables and returns its samples.
 PARTS: dict[str, Callable[[Session, Plan], Mapping[str, object]]] = {
     "single": speed.single,
     "large": speed.large,
-    "many": speed.many,
     "cluster": cluster.replicated,
     "six": cluster.six_nodes,
-    "follower": cluster.follower,
-    "follower_reads": follower_reads,
-    "read_leases": read_leases,
     "cache": workloads.as_cache,
     "memory_only": workloads.as_memory_only,
     "sharded_cache": workloads.as_sharded_cache,
-    "store": workloads.as_store,
-    "idle": cluster.idle,
-    "minority": cluster.minority,
-    "delay": cluster.delay,
-    "joining": cluster.joining,
-    "memory": memory.memory,
-    "items": memory.items,
-    "start": memory.start,
 }
 
 
@@ -45,41 +31,20 @@ def parse_arguments() -> argparse.Namespace:
     parts = parser.add_argument_group("what to measure (one node if nothing is chosen)")
     parts.add_argument("--nodes", type=int, choices=(1, 3, 6), help="one, three beside a primary with replicas, or six beside a cluster")
     parts.add_argument("--large", action="store_true", help="one large collection of each type")
-    parts.add_argument("--many", action="store_true", help="SET and GET with few keys and with many")
-    parts.add_argument("--follower", action="store_true", help="three nodes, with the clients at the leader and at a follower")
-    parts.add_argument("--follower-reads", action="store_true", help="what the reads of a follower's clients cost the leader")
-    parts.add_argument("--read-leases", action="store_true", help="three nodes with and without leases")
     parts.add_argument("--cache", action="store_true", help="workloads of applications on three nodes, beside no persistence")
-    parts.add_argument("--store", action="store_true", help="the same workloads, and all servers sync each write")
     parts.add_argument("--memory-only", action="store_true", help="the same workloads, and TinyKV has memory-only")
     parts.add_argument("--sharded-cache", action="store_true", help="the same with three shards, beside a Redis Cluster")
-    parts.add_argument("--idle", action="store_true", help="the CPU time of one node and of three without clients")
-    parts.add_argument("--minority", action="store_true", help="three nodes, and the same without one follower")
-    parts.add_argument("--delay", action="store_true", help="three nodes that are a millisecond apart")
-    parts.add_argument("--joining", action="store_true", help="the leader's latencies while a node joins")
-    parts.add_argument("--memory", action="store_true", help="resident bytes for a key or an element of each kind")
-    parts.add_argument("--start", action="store_true", help="the time from a restart to the first GET")
     parts.add_argument("--all", action="store_true", help="everything above")
     parts.add_argument("--smoke", action="store_true", help="everything, with tiny sizes: shows only that it works")
 
     sizes = parser.add_argument_group("how much")
     sizes.add_argument("--rows", type=lambda text: tuple(text.split(",")), metavar="PATTERNS", help="such as 'mean,set/*,zset/*'")
     sizes.add_argument("--literal", action="store_true", help="redis-benchmark without -r and -d: one key, one member, 3 bytes")
-    sizes.add_argument(
-        "--memory-keys",
-        type=lambda text: tuple(map(positive, text.split(","))),
-        metavar="N,N",
-        help=f"for --memory: numbers of keys ({','.join(map(str, Plan.memory_keys))})",
-    )
     for name, meaning in {
         "rounds": "samples of each figure",
         "requests": "requests of a row at -P 1",
         "keys": "keys, members or fields that a row uses",
         "large_elements": "for --large: elements of each collection",
-        "many_keys": "for --many: the larger number of keys",
-        "joining_bytes": "for --joining: the size of the data",
-        "items": "for --memory: keys or elements of each kind",
-        "start_keys": "for --start: keys",
     }.items():
         sizes.add_argument(f"--{name.replace('_', '-')}", type=positive, metavar="N", help=f"{meaning} ({getattr(Plan, name)})")
     return parser.parse_args()
@@ -87,7 +52,7 @@ def parse_arguments() -> argparse.Namespace:
 
 def chosen_parts(given: argparse.Namespace) -> list[str]:
     """The names of the parts to run."""
-    flags = vars(given) | {"single": given.nodes == 1, "cluster": given.nodes == 3, "six": given.nodes == 6, "items": given.memory}
+    flags = vars(given) | {"single": given.nodes == 1, "cluster": given.nodes == 3, "six": given.nodes == 6}
     return [part for part in PARTS if flags[part] or given.all or given.smoke] or ["single"]
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures one commit on an idle machine, and writes the results into README.md, the pages on performance and the chart.
+"""Measures one commit on an idle machine, and writes the results into README.md, the manual and the chart.
 
 The samples of each part are saved in target/report/COMMIT, and another run skips the parts that have samples. A table whose parts have no
 samples keeps its text. benches/README.md explains the method.

@@ -1,12 +1,17 @@
-"""Finds the servers that report.py compares with, or installs them from conda-forge where the test suites keep theirs."""
+"""Finds the servers and libraries that report.py needs, or installs them where the test suites keep theirs."""
 
 import os
 import subprocess
 import sys
+import sysconfig
 from dataclasses import dataclass
+from importlib.util import find_spec
 
 from .contenders import ROOT, Contender, find_program, identify
 from .tables import say
+
+SUITES = ROOT / "target/suites"
+NUMPY = "numpy==2.4.6"
 
 
 @dataclass(frozen=True)
@@ -30,7 +35,7 @@ def find_or_install(package: Package) -> Contender:
     """The package's server. Exits with advice if it cannot be installed."""
     if chosen := os.environ.get(package.variable):
         return identify(find_program(chosen))
-    program = ROOT / "target/suites" / package.folder / "env/bin" / package.name
+    program = SUITES / package.folder / "env/bin" / package.name
     if not program.exists():
         say(f"installing {package.name} {package.version} from conda-forge")
         install = ["bash", "-c", '. tests/suites/lib.sh && need_conda "$@"', "bash", package.folder, f"{package.name}={package.version}"]
@@ -38,3 +43,19 @@ def find_or_install(package: Package) -> Contender:
     if not program.exists():
         sys.exit(f"{package.name} {package.version} is missing. Put micromamba on the PATH, or set {package.variable} to the program.")
     return identify(program)
+
+
+def need(command: str) -> None:
+    """Installs something with a command of tests/suites/lib.sh."""
+    subprocess.run(["bash", "-c", f". tests/suites/lib.sh && {command}"], cwd=ROOT, stdout=sys.stderr, check=True)
+
+
+def need_numpy() -> None:
+    """Lets this process import numpy. Unless Python has it already, it comes from PyPI."""
+    if find_spec("numpy"):
+        return
+    venv = SUITES / "numpy"
+    need("need_python")
+    subprocess.run([sys.executable, "-m", "venv", venv], check=True)
+    subprocess.run([venv / "bin/python", "-m", "pip", "install", "--quiet", "--disable-pip-version-check", NUMPY], check=True)
+    sys.path.append(sysconfig.get_path("platlib", "venv", {"base": str(venv), "platbase": str(venv)}))

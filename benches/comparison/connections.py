@@ -4,33 +4,11 @@ import itertools
 import selectors
 import socket
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 
-from .data import chunks
 from .servers import Server
 from .wire import open_socket
-
-# Connections that are opened before the server must have accepted them. Its backlog is short.
-OPENED_AT_ONCE = 100
-
-
-@contextmanager
-def idle_connections(
-    server: Server, count: int, command: bytes, confirm: Callable[[list[socket.socket]], None]
-) -> Iterator[list[socket.socket]]:
-    """Opens `count` connections that each send `command`. `confirm` gets each batch, and waits until the server has seen it."""
-    with server.connect() as client:
-        client.call("CONFIG", "SET", "maxclients", count + OPENED_AT_ONCE)
-    with ExitStack() as stack:
-        connections: list[socket.socket] = []
-        for chunk in chunks(count, OPENED_AT_ONCE):
-            batch = [stack.enter_context(open_socket(server.port)) for _ in chunk]
-            for connection in batch:
-                connection.sendall(command)
-            confirm(batch)
-            connections += batch
-        yield connections
 
 
 class _Sender:

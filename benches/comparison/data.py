@@ -63,11 +63,6 @@ def strings_in_bulk(count: int) -> Iterable[bytes]:
     return in_bulk(["MSET"], lambda number: (key_name(number), VALUE))(count)
 
 
-def distinct_strings(count: int) -> Iterable[bytes]:
-    """The same keys with random values, which take as much disk space with compression as without."""
-    return in_bulk(["MSET"], lambda number: (key_name(number), os.urandom(VALUE_BYTES // 2).hex()))(count)
-
-
 def one_list(key: str) -> Load:
     """A list of values."""
     return in_bulk(["RPUSH", key], lambda _: (VALUE,))

@@ -31,8 +31,6 @@ SYNC_AT_ONCE = ("--repl-diskless-sync-delay", "0")
 PORTS = range(11_000, 22_000)
 PEER_PORT_OFFSET = 10_000
 
-MEMORY_FILESYSTEM = Path("/dev/shm")
-
 
 def free_ports(count: int) -> list[int]:
     """Different ports that are free, and whose peer ports are free."""
@@ -63,16 +61,15 @@ class Launcher:
     # Each new server gets the next of these file systems, instead of a directory in `base`.
     volumes: Iterator[Path] | None = None
 
-    def directory(self, in_memory: bool = False) -> Path:
+    def directory(self) -> Path:
         """A new, empty directory."""
-        base = next(self.volumes) if self.volumes else self.base
-        return Path(tempfile.mkdtemp(prefix="tinykv-bench-", dir=MEMORY_FILESYSTEM if in_memory else base))
+        return Path(tempfile.mkdtemp(prefix="tinykv-bench-", dir=next(self.volumes) if self.volumes else self.base))
 
     @contextmanager
-    def single(self, contender: Contender, *options: str, port: int | None = None) -> Iterator[Group]:
+    def single(self, contender: Contender, *options: str) -> Iterator[Group]:
         """One server."""
         with self._group() as group:
-            self._add(group, contender, options, port).wait_until_ready()
+            self._add(group, contender, options).wait_until_ready()
             yield group
 
     @contextmanager
@@ -146,12 +143,6 @@ class Launcher:
     ) -> AbstractContextManager[Group]:
         """Three servers, replicated in their own way. The delay applies in each direction."""
         return (self.cluster if contender.is_tinykv else self.replicas)(contender, delay_seconds, directives)
-
-    def join(self, cluster: Group, in_memory: bool) -> Server:
-        """Adds a node and does not wait for it. It gets only the CPU time that the others leave, as if it had its own machine."""
-        options = [*DIRECTIVES, "--join", f"127.0.0.1:{cluster.leader.port}", *SECRET]
-        cluster.servers.append(Server(cluster.leader.contender, self.directory(in_memory), free_ports(1)[0], options, low_priority=True))
-        return cluster.servers[-1]
 
     def grow(self, cluster: Group, directives: Sequence[str]) -> Server:
         """Adds a node like the others, and waits until it votes."""

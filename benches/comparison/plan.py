@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Plan:
-    """The sizes of a run. compare.py has an option for most fields."""
+    """The sizes of a run. compare.py has an option for some fields."""
 
     rounds: int = 5
     rows: tuple[str, ...] = ("*",)
@@ -13,18 +13,9 @@ class Plan:
     requests: int = 100_000
     keys: int = 100_000
     large_elements: int = 1_000_000
-    many_keys: int = 10_000_000
-    joining_bytes: int = 2_000_000_000
-    # Requests of each short run while a node joins, and the number of such runs before.
-    joining_requests: int = 10_000
-    joining_rounds: int = 10
-    memory_keys: tuple[int, ...] = (100_000, 1_000_000)
     items: int = 1_000_000
-    start_keys: int = 1_000_000
     # How long a server must be idle before its memory is read. TinyKV gives memory back after two pauses of a second.
     idle_seconds: float = 2.5
-    # How long the CPU time of idle servers is watched in each round.
-    watched_seconds: float = 5
     # The length of each sample at the same promise.
     promise_seconds: float = 1.5
     # The request rates at which latency is measured, and the length of each sample.
@@ -35,7 +26,13 @@ class Plan:
     # For data beyond memory: what a server may take, and the size of the data.
     memory_mb: int = 64
     data_mb: int = 512
-    # Divides the sizes of the workloads of applications.
+    # The payload of all jobs in a backlog.
+    backlog_mb: int = 1024
+    vectors: int = 50_000
+    # For the hit rate with `maxdisk`: the reads of each run, and how often the leader is killed meanwhile.
+    maxdisk_requests: int = 4_000_000
+    maxdisk_kills: int = 8
+    # Divides the sizes of the workloads of applications, of cross-Region transactions, and the keys of the cache with `maxdisk`.
     workload_divisor: int = 1
 
     @property
@@ -49,19 +46,16 @@ SMOKE = Plan(
     requests=500,
     keys=1000,
     large_elements=1000,
-    many_keys=3000,
-    joining_bytes=1_000_000,
-    joining_requests=200,
-    joining_rounds=1,
-    memory_keys=(2000,),
     items=2000,
-    start_keys=2000,
     idle_seconds=0,
-    watched_seconds=0.1,
     promise_seconds=0.1,
     latency_rates=(200,),
     latency_seconds=0.5,
     writing_seconds=0.1,
     data_mb=2,
+    backlog_mb=4,
+    vectors=1200,
+    maxdisk_requests=20_000,
+    maxdisk_kills=1,
     workload_divisor=200,
 )

@@ -68,9 +68,7 @@ def _process_cpu_seconds(pid: int) -> float:
 class Server:
     """One process. It keeps its data and its output in `directory`."""
 
-    def __init__(
-        self, contender: Contender, directory: Path, port: int, options: Sequence[str], low_priority: bool = False, config: str = ""
-    ) -> None:
+    def __init__(self, contender: Contender, directory: Path, port: int, options: Sequence[str], config: str = "") -> None:
         self.contender, self.directory, self.port = contender, directory, port
         self.data = directory / "data"
         self.data.mkdir(exist_ok=True)
@@ -79,8 +77,6 @@ class Server:
             (directory / "server.conf").write_text(config)
             self._command.insert(1, str(directory / "server.conf"))
         self._command[:0] = contender.wrapper
-        if low_priority:
-            self._command = ["chrt", "--idle", "0", *self._command]
         self.start()
 
     def start(self) -> None:
@@ -139,12 +135,6 @@ class Server:
             # A compaction may have deleted the file.
             with suppress(FileNotFoundError, IsADirectoryError):
                 path.read_bytes()
-
-    def uncache_files(self) -> None:
-        """Drops the server's files from the page cache, as far as they are on the disk."""
-        for path in self.data.rglob("*"):
-            with suppress(FileNotFoundError, IsADirectoryError), path.open("rb") as file:
-                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def dials_from(self, port: int) -> bool:
         """Whether a connection from this local port belongs to the process."""

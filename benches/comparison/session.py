@@ -62,10 +62,8 @@ def positive(text: str) -> int:
     return number
 
 
-def arguments(
-    description: str | None, *, rounds: int = 0, seconds: float = 0, binary: bool = True, against: bool = True
-) -> argparse.ArgumentParser:
-    """A parser with the options that `start` reads. `rounds` and `seconds` add the option of that name, with that default."""
+def arguments(description: str | None, *, rounds: int = 0, binary: bool = True, against: bool = True) -> argparse.ArgumentParser:
+    """A parser with the options that `start` reads. `rounds` adds the option of that name, with that default."""
     parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--dir", type=Path, default=TARGET / "compare", help="where the servers keep their data (target/compare)")
     if binary:
@@ -74,8 +72,6 @@ def arguments(
         parser.add_argument("--against", action="append", metavar="PROGRAM", help="a server to compare with; repeatable (redis-server)")
     if rounds:
         parser.add_argument("--rounds", type=positive, default=rounds, help="samples of each figure (%(default)s)")
-    if seconds:
-        parser.add_argument("--seconds", type=float, default=seconds, help="the length of each sample (%(default)s)")
     return parser
 
 

@@ -1,10 +1,8 @@
 """Sharded clusters, and orders to them."""
 
-import time
 from binascii import crc_hqx
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
 from typing import Any, cast
 
 from .launcher import NODES, SLOTS
@@ -15,19 +13,6 @@ from .session import Session
 LOOK_SECONDS = 0.005
 
 PLACED = ("--regions-per-node", "1", "--shard-replicas", "3")
-
-
-@dataclass(frozen=True)
-class Span:
-    """A command or a move, by the monotonic clock."""
-
-    began: float
-    ended: float
-
-    @property
-    def ms(self) -> float:
-        """Its length."""
-        return (self.ended - self.began) * 1e3
 
 
 def slot_of(key: bytes) -> int:
@@ -42,13 +27,11 @@ def masters(group: Group) -> list[Server]:
     return [by_port[master[1]] for first, last, master, *_ in ranges for _ in range(first, last + 1)]
 
 
-def order(group: Group, *words: str | int) -> Span:
+def order(group: Group, *words: str | int) -> None:
     """Sends RAFT.SHARD, and waits until it is carried out."""
     with group.leader.connect() as client:
-        began = time.monotonic()
         until("the order is taken", lambda: client.call("RAFT.SHARD", *words))
         until("the slots are balanced", lambda: client.info("raft")["raft_sharding"] == "balanced", LOOK_SECONDS)
-        return Span(began, time.monotonic())
 
 
 def shard(group: Group, regions_per_node: int) -> None:

@@ -3,9 +3,9 @@
 from functools import lru_cache
 from operator import attrgetter
 
-from .cases import LARGE, ONE_NODE_ROWS, PIPELINED_TIMES, SET_AND_GET_ROWS, Row, matches, select
+from .cases import LARGE, ONE_NODE_ROWS, PIPELINED_TIMES, Row, matches, select
 from .contenders import Contender
-from .data import VALUE_BYTES, strings_in_bulk
+from .data import VALUE_BYTES
 from .plan import Plan
 from .redis_benchmark import CLIENTS, Benchmark, Sample
 from .servers import Group
@@ -113,25 +113,4 @@ def large(session: Session, plan: Plan) -> Results[Sample]:
     print_title("Large collections", f"{plan.large_elements:,} elements, -P {LARGE_DEPTH}, `appendfsync always`. Rounds: {plan.rounds}.")
     print_samples(results)
     _print_means(session, {"all rows": results})
-    return results
-
-
-def many(session: Session, plan: Plan) -> Results[Sample]:
-    """SET and GET on a server with few keys, and on one with many."""
-
-    def measure(contender: Contender, keys: int) -> dict[str, Sample]:
-        with session.launcher.single(contender) as group:
-            group.leader.load(strings_in_bulk(keys))
-            group.settle(plan.idle_seconds)
-            return {f", {row.name}": row.benchmark(plan.requests, keys).run_to_rest(group) for row in SET_AND_GET_ROWS}
-
-    results = by_turns(session.contenders, {"few keys": plan.keys, "many keys": plan.many_keys}, plan.rounds, measure)
-    print_title("Many keys", f"Few keys are {plan.keys:,}, many are {plan.many_keys:,}. Rounds: {plan.rounds}.")
-    print_samples(results)
-    rates = figures(results, lambda sample: sample.rps)
-    names = [contender.name for contender in session.contenders]
-    print_head("requests per second, many keys to few", *names)
-    for row in SET_AND_GET_ROWS:
-        with_many, with_few = rates[f"many keys, {row.name}"], rates[f"few keys, {row.name}"]
-        print_row(row.name, *(f"{ratio(with_many[name], with_few[name]):.2f}" for name in names))
     return results

@@ -4,9 +4,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TypeVar
 
 from .contenders import Contender
-from .servers import Server
-from .session import Session
-from .tables import Figures, print_comparison, say
+from .tables import Figures, say
 
 Row = TypeVar("Row")
 Sample = TypeVar("Sample")
@@ -48,13 +46,3 @@ def by_turns(
 def figures(results: Results[Sample], figure: Callable[[Sample], float]) -> dict[str, Figures]:
     """Picks one figure from every sample."""
     return {row: {name: list(map(figure, samples)) for name, samples in by_name.items()} for row, by_name in results.items()}
-
-
-def compare_rates(session: Session, what: str, rows: Mapping[str, Row], rounds: int, rates: Callable[[Server, Row], list[float]]) -> None:
-    """Prints a table for a load that redis-benchmark cannot send. `rates` gets a new server, and returns a rate for each of DEPTHS."""
-
-    def measure(contender: Contender, row: Row) -> dict[str, float]:
-        with session.launcher.single(contender) as group:
-            return {f", -P {depth}": rate for depth, rate in zip(DEPTHS, rates(group.leader, row), strict=True)}
-
-    print_comparison(what, by_turns(session.contenders, rows, rounds, measure))

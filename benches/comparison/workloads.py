@@ -111,11 +111,6 @@ def as_sharded_cache(session: Session, plan: Plan) -> Results[Cost]:
     return _compare(session, plan, "Workloads of a sharded cache with memory-only", launch, is_sharded=True)
 
 
-def as_store(session: Session, plan: Plan) -> Results[Cost]:
-    """All servers sync each write."""
-    return _compare(session, plan, "Workloads with a synced log", _three(session, ()))
-
-
 # Starts the servers of a contender for a workload.
 Launch = Callable[[Contender, Encoded], AbstractContextManager[Group]]
 

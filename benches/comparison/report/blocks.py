@@ -1,26 +1,21 @@
-"""The generated blocks of the pages on performance. Each function returns the lines of one."""
+"""The generated blocks of docs/performance.md, and what all blocks share. A block is a list of lines."""
 
-import re
 from collections.abc import Iterable, Sequence
 from statistics import median
 
 from ..beyond_memory import VALUE_BYTES as LARGE_VALUE_BYTES
 from ..data import VALUE_BYTES
 from ..failover import CUT, KILL
-from ..follower_reads import AT_A_FOLLOWER, AT_THE_LEADER, BESIDE_WRITERS, FORWARDED
 from ..memory import AT_THE_PEAK, ITEMS
 from ..open_loop import CONNECTIONS
 from ..redis_benchmark import CLIENTS
 from ..sentinel import DOWN_AFTER_MS
-from ..tables import NOTHING, Figures, mean_ratio, ratio, ratios_by_round, with_spread
+from ..tables import Figures, mean_ratio, ratio, ratios_by_round, with_spread
 from ..turns import DEPTHS
 from ..writers import WRITERS
 from .samples import Build, Measured, Run
 
 MEAN_LABEL = "**Geometric mean**"
-
-# Labels for the rows of follower reads whose keys in the samples name no command.
-ONE_CLIENT_LABELS = {"one client": "GET, 1 client", BESIDE_WRITERS: "GET, 1 client, with concurrent writes"}
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[str]], text_columns: int = 1) -> list[str]:
@@ -71,7 +66,7 @@ def _label(row: str) -> str:
     return f"{command_of(row)}, {pipelining(depth_of(row))}"
 
 
-def _ratio_with_spread(ours: Sequence[float], theirs: Sequence[float]) -> str:
+def ratio_with_spread(ours: Sequence[float], theirs: Sequence[float]) -> str:
     return with_spread(ratio(ours, theirs), ratios_by_round(ours, theirs))
 
 
@@ -133,29 +128,17 @@ def rates_and_costs(part: Measured) -> list[str]:
     p99, cpu = part.ratios("p99_ms"), part.ratios("cpu_us")
     rows = []
     for row, rates in part.figures("rps").items():
-        ratios = [_ratio_with_spread(rates[part.tinykv], rates[rival]) for rival in part.rivals]
+        ratios = [ratio_with_spread(rates[part.tinykv], rates[rival]) for rival in part.rivals]
         rows.append([_label(row), f"{median(rates[part.tinykv]):,.0f}", *ratios, f"{p99[row]:.2f}", f"{cpu[row]:.2f}"])
     throughputs, first = [f"Throughput vs {product(rival)}" for rival in part.rivals], product(part.rivals[0])
     return table(["Workload", "TinyKV (requests/s)", *throughputs, f"p99 latency vs {first}", f"CPU time vs {first}"], rows)
-
-
-def follower_reads(part: Measured) -> list[str]:
-    """A line for each load, with forwarded reads beside those on the follower."""
-    cpu, p50, p99 = (part.figures(field) for field in ("cpu_us", "p50_ms", "p99_ms"))
-    ways, rows = {FORWARDED: "forwarded read", AT_A_FOLLOWER: "follower read"}, []
-    for row in cpu:
-        label = ONE_CLIENT_LABELS.get(row) or re.sub(r" -P (\d+)", lambda depth: f", {pipelining(int(depth[1]))}", row)
-        shares = [NOTHING if row == BESIDE_WRITERS else f"{ratio(cpu[row][way], cpu[row][AT_THE_LEADER]):.2f}" for way in ways]
-        rows.append([label, *shares, *(f"{median(p50[row][way]):.2f} / {median(p99[row][way]):.2f}" for way in ways)])
-    head = [f"{what}, {way}" for what in ("Leader CPU ratio", "p50 / p99 latency (ms)") for way in ways.values()]
-    return table(["Workload", *head], rows)
 
 
 def same_promise(part: Measured) -> list[str]:
     """The rate of each way, and TinyKV's ratio to the faster of the others."""
     figures = part.figures()
     rows = [
-        [_label(row), *(f"{median(each):,.0f}" for each in rates.values()), _ratio_with_spread(rates[part.tinykv], fastest_rival(rates))]
+        [_label(row), *(f"{median(each):,.0f}" for each in rates.values()), ratio_with_spread(rates[part.tinykv], fastest_rival(rates))]
         for row, rates in figures.items()
     ]
     servers = [f"{product(name).replace(', ', ' with ')} (requests/s)" for name in next(iter(figures.values()))]
@@ -206,26 +189,4 @@ def memory(part: Measured) -> list[str]:
     rows.append([MEAN_LABEL, *[""] * (len(part.rivals) + 1), f"**{at_rest:.2f}**", "", f"**{peak:.1f}**"])
     servers = [f"{product(name)}, idle (bytes)" for name in (*part.rivals, part.tinykv)]
     head = ["Item", *servers, "Idle memory vs best baseline", "TinyKV, peak (bytes)", "Peak memory vs best baseline"]
-    return table(head, rows)
-
-
-def cache(part: Measured) -> list[str]:
-    """A line for each workload."""
-    cpu, disk, peak = (part.figures(field) for field in ("cpu_us", "disk_bytes", "peak_mb"))
-    peaks, p99, rival = part.ratios("peak_mb"), part.ratios("p99_ms"), part.rivals[0]
-    rows = []
-    for row, times in cpu.items():
-        cells = [f"{median(times[part.tinykv]):.1f}", _ratio_with_spread(times[part.tinykv], times[rival]), f"{p99[row]:.1f}"]
-        rows.append([row, *cells, *(f"{median(each[row][part.tinykv]):,.0f}" for each in (disk, peak)), f"{peaks[row]:.1f}"])
-    means = [f"**{mean_ratio(list(ratios.values())):.2f}**" for ratios in (part.ratios("cpu_us"), p99, peaks)]
-    rows.append([MEAN_LABEL, "", *means[:2], "", "", means[2]])
-    head = [
-        "Workload",
-        "CPU time per operation (µs)",
-        f"CPU time vs {product(rival)}",
-        f"p99 latency vs {product(rival)}",
-        "Disk writes per operation and node (bytes)",
-        "Peak memory (MB)",
-        f"Peak memory vs {product(rival)}",
-    ]
     return table(head, rows)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ..contenders import ROOT
-from . import blocks
+from . import blocks, features
 from .chart import chart
 from .headline import CACHE_PARTS, HEADLINE_PARTS, cache_headline, headline
 from .parts import PARTS
@@ -16,6 +16,7 @@ from .samples import Measured, Run
 README = Path("README.md")
 PAGE = Path("docs/performance.md")
 FEATURES = Path("docs/feature-performance.md")
+SIZING = Path("docs/sizing.md")
 CHART = Path("docs/performance.svg")
 
 MOST_PAGE_BYTES = 18_000
@@ -59,7 +60,20 @@ PAGES = {
             "placed": blocks.rates_and_costs,
         }
     ),
-    FEATURES: _of_parts({"memory-only": blocks.cache, "cache": blocks.cache, "follower-reads": blocks.follower_reads}),
+    FEATURES: _of_parts(
+        {
+            "memory-only": features.cache,
+            "sharded-cache": features.cache,
+            "cache": features.cache,
+            "backlog": features.backlog,
+            "vector-search": features.vector_search,
+            "vector-sets": features.vector_sets,
+            "cross-region": features.cross_region,
+            "follower-reads": features.follower_reads,
+            "read-leases": features.read_leases,
+        }
+    ),
+    SIZING: _of_parts({"maxdisk": features.maxdisk}),
 }
 
 

@@ -1,17 +1,20 @@
-"""What report.py measures, beside which servers, and how much. The sizes keep the whole run below 30 minutes on two cores."""
+"""What report.py measures, beside which servers, and how much. The sizes keep the whole run below two hours on two cores."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from .. import cluster, memory, speed, volumes, workloads
+from .. import backlog, cluster, memory, speed, volumes, workloads
 from ..beyond_memory import beyond_memory
-from ..conda import KVROCKS, REDIS, VALKEY, Package
+from ..conda import KVROCKS, REDIS, VALKEY, Package, need_numpy
+from ..cross_region import cross_region
 from ..failover import failovers
 from ..follower_reads import follower_reads
 from ..latency import latency
+from ..maxdisk import maxdisk
 from ..plan import SMOKE, Plan
 from ..promise import same_promise
+from ..read_leases import read_leases
 from ..session import Session
 
 FULL = Plan(rounds=3, requests=50_000)
@@ -35,6 +38,20 @@ class Part:
         return replace(SMOKE, rows=full.rows) if smoke else full
 
 
+def _vector_search(session: Session, plan: Plan) -> object:
+    need_numpy()
+    from ..vectors import vector_search
+
+    return vector_search(session, plan)
+
+
+def _vector_sets(session: Session, plan: Plan) -> object:
+    need_numpy()
+    from ..vectors import vector_sets
+
+    return vector_sets(session, plan)
+
+
 # In the order of the run.
 PARTS = {
     "latency": Part(latency, (REDIS,), missing=volumes.missing),
@@ -48,4 +65,11 @@ PARTS = {
     "cache": Part(workloads.as_cache, (REDIS,)),
     "memory-only": Part(workloads.as_memory_only, (REDIS,)),
     "memory": Part(memory.items, (REDIS, VALKEY), {"rounds": 1}),
+    "sharded-cache": Part(workloads.as_sharded_cache, (REDIS,)),
+    "read-leases": Part(read_leases, (), {"requests": 30_000}),
+    "cross-region": Part(cross_region, ()),
+    "vector-search": Part(_vector_search, (REDIS,)),
+    "vector-sets": Part(_vector_sets, (REDIS,), {"rounds": 5, "vectors": 30_000}),
+    "maxdisk": Part(maxdisk, (REDIS,), {"rounds": 1}),
+    "backlog": Part(backlog.backlog, (), missing=backlog.missing),
 }

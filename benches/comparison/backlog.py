@@ -1,15 +1,12 @@
-#!/usr/bin/env python3
 """What a job costs when its queue is far larger than memory: BullMQ, RQ and a stream's consumer group on three nodes.
 
-The leader is killed halfway through the backlog. The script fails if a job is lost or a node dies, never because of a figure.
-Run it as root: each node gets a control group that caps its memory.
+The leader is killed halfway through the backlog. The part fails if a job is lost or a node dies. Each node gets a control group that caps
+its memory, which needs root.
 """
 
-import argparse
 import math
 import os
 import subprocess
-import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -17,22 +14,25 @@ from itertools import pairwise
 from statistics import median
 from threading import Timer
 
-from comparison.cgroups import capped
-from comparison.contenders import ROOT
-from comparison.servers import Group
-from comparison.session import arguments, positive, start
-from comparison.tables import NOTHING, print_head, print_row, print_title, say
-from comparison.wire import ReplyError
+from .cgroups import capped
+from .conda import SUITES, need
+from .contenders import ROOT
+from .plan import Plan
+from .servers import Group
+from .session import Session
+from .tables import say
 
 MB = 1 << 20
 MAXMEMORY = "128mb"
+CAP_MB = 256
+# A queue that takes longer is abandoned.
+MOST_MINUTES = 15
 # A batch of this size stays in memory.
 BATCH_MB = 16
 # An election may end a producer or a worker, which then starts again. After more failures than this, the queue fails.
 MOST_FAILURES = 5
 PROGRESS_SECONDS = 10
 
-SUITES = ROOT / "target/suites"
 WORKERS = ROOT / "benches/workers"
 PYTHON = (str(SUITES / "python/bin/python"), str(WORKERS / "jobs.py"))
 
@@ -48,11 +48,22 @@ class Queue:
 
 
 QUEUES = {
-    "bullmq": Queue("need_node_clients", ("node", str(WORKERS / "bullmq.js")), 10_240),
+    "Stream with a consumer group": Queue("need_redis_py rq", (*PYTHON, "stream"), 10_240),
     # RQ takes many round trips for a job, so it gets fewer and larger jobs.
-    "rq": Queue("need_redis_py rq", (*PYTHON, "rq"), 204_800),
-    "stream": Queue("need_redis_py rq", (*PYTHON, "stream"), 10_240),
+    "RQ": Queue("need_redis_py rq", (*PYTHON, "rq"), 204_800),
+    "BullMQ": Queue("need_node_clients", ("node", str(WORKERS / "bullmq.js")), 10_240),
 }
+
+
+@dataclass(frozen=True)
+class Drained:
+    """The result of one queue. CPU time is that of all nodes for one job."""
+
+    job_bytes: int
+    cpu_us: float
+    cpu_without_backlog_us: float
+    peak_mb: float
+    longest_pause_seconds: float
 
 
 class OutOfTimeError(Exception):
@@ -65,7 +76,6 @@ class Trial:
 
     queue: Queue
     group: Group
-    job_bytes: int
     deadline: float
     failures: int = 0
     killed_cpu_seconds: float = 0
@@ -113,7 +123,7 @@ class Trial:
         # A stream keeps its acknowledged entries.
         self.group.leader.call("DEL", "jobs")
         added: set[int] = set()
-        while not self.run("fill", added.add, len(added), jobs, self.job_bytes):
+        while not self.run("fill", added.add, len(added), jobs, self.queue.job_bytes):
             say("  starting a new producer")
         self.group.settle(most_seconds=60)
 
@@ -154,59 +164,36 @@ class Trial:
         return cpu, max((later - earlier for earlier, later in pairwise(times)), default=0)
 
 
-def measure(name: str, group: Group, given: argparse.Namespace) -> list[str]:
-    """The row of one queue."""
-    size = given.job_bytes or QUEUES[name].job_bytes
-    trial = Trial(QUEUES[name], group, size, time.monotonic() + given.minutes * 60)
-    jobs = math.ceil(given.backlog_mb * MB / size)
+def missing() -> list[str]:
+    """What the part needs, and this machine does not have."""
+    return ["root"] if os.geteuid() else []
+
+
+def backlog(session: Session, plan: Plan) -> dict[str, Drained | None]:
+    """The result of each queue, or `None` if it has run out of time."""
+    results: dict[str, Drained | None] = {}
+    for name, queue in QUEUES.items():
+        need(queue.install)
+        with capped(session.tinykv, CAP_MB) as tinykv, session.launcher.three(tinykv, ("--maxmemory", MAXMEMORY)) as group:
+            try:
+                results[name] = _measure(name, group, plan)
+            except OutOfTimeError:
+                results[name] = None
+    return results
+
+
+def _measure(name: str, group: Group, plan: Plan) -> Drained:
+    size = QUEUES[name].job_bytes
+    trial = Trial(QUEUES[name], group, time.monotonic() + MOST_MINUTES * 60)
+    jobs = math.ceil(plan.backlog_mb * MB / size)
     batch = min(jobs, math.ceil(BATCH_MB * MB / size))
     say(f"{name}: without a backlog, batches of {batch:,} jobs of {size:,} bytes")
     samples = []
-    for _ in range(given.rounds):
+    for _ in range(plan.rounds):
         trial.fill(batch)
         samples.append(trial.drain(batch, kills=False)[0])
     say(f"{name}: a backlog of {jobs:,} jobs")
     trial.fill(jobs)
     cpu, pause = trial.drain(jobs, kills=True)
-    base = median(samples)
     peak = max(trial.killed_peak_bytes, *(server.peak_bytes() for server in group.servers))
-    return [f"{size:,}", f"{base * 1e6:,.0f}", f"{cpu * 1e6:,.0f}", f"{cpu / base:.2f}", f"{peak / MB:.0f}", f"{pause:.2f}"]
-
-
-def main() -> None:
-    """Prints the table. A queue that fails does not stop the others."""
-    parser = arguments(__doc__, rounds=3, against=False)
-    parser.add_argument("--only", choices=QUEUES, help="measures only this queue")
-    parser.add_argument("--backlog-mb", type=positive, default=1024, help="the payload of all jobs together (%(default)s)")
-    parser.add_argument("--job-bytes", type=positive, help="the random payload of a job (10 KB; 200 KB for RQ)")
-    parser.add_argument("--cap-mb", type=positive, default=256, help="the cap on each node's memory (%(default)s)")
-    parser.add_argument("--minutes", type=float, default=15, help="gives up a queue after this time (%(default)s)")
-    parser.add_argument("--smoke", action="store_true", help="shows that it works; the figures mean nothing")
-    given = parser.parse_args()
-    if os.geteuid():
-        parser.error("run it as root: it makes control groups")
-    if given.smoke:
-        given.backlog_mb, given.rounds = 4, 1
-    rows = {}
-    with start(given, given.smoke) as session:
-        for name in [given.only] if given.only else QUEUES:
-            subprocess.run(["bash", "-c", f". tests/suites/lib.sh; {QUEUES[name].install}"], cwd=ROOT, stdout=sys.stderr, check=True)
-            try:
-                with capped(session.tinykv, given.cap_mb) as tinykv, session.launcher.three(tinykv, ("--maxmemory", MAXMEMORY)) as group:
-                    rows[name] = measure(name, group, given)
-            except OutOfTimeError:
-                rows[name] = ["out of time, not verified"]
-            except (RuntimeError, OSError, ReplyError) as error:
-                say(f"{name} FAILED: {error}")
-                rows[name] = ["FAILED"]
-    note = f"Each node has `maxmemory {MAXMEMORY}` and a cap of {given.cap_mb} MB. The goal is a ratio of at most 3."
-    print_title(f"A backlog of {given.backlog_mb:,} MB", note)
-    heads = ("job, bytes", "CPU per job without backlog, µs", "with backlog, µs", "ratio", "peak resident, MB", "longest pause, s")
-    print_head("queue", *heads)
-    for name, cells in rows.items():
-        print_row(name, *cells, *[NOTHING] * (len(heads) - len(cells)))
-    sys.exit(["FAILED"] in rows.values())
-
-
-if __name__ == "__main__":
-    main()
+    return Drained(size, cpu * 1e6, median(samples) * 1e6, peak / MB, pause)
