@@ -26,7 +26,8 @@ from .servers import PATIENCE_SECONDS
 from .wire import encode, open_socket
 
 # A connection carries one request at a time, as in a client library's pool. A request that finds none free waits for one.
-CONNECTIONS = 100
+# The number must exceed the rate times the latency, or the pool limits the slowest server. select takes no more than 1,024.
+CONNECTIONS = 500
 
 # Requests at the start of a sample that do not count.
 WARM_UP_SHARE = 0.1
