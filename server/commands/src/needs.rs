@@ -319,7 +319,11 @@ mod tests {
                 );
             }
         }
-        let take = |head, tail| Selection::Take { head, tail };
+        let take = |head, tail| Selection::Take {
+            head,
+            tail,
+            min_len: 0,
+        };
         is("lpop k", &[("k", take(1, 0))]);
         is("rpop k 12", &[("k", take(0, 12))]);
         is("rpop k x", &[("k", take(0, 0))]);

@@ -28,7 +28,8 @@ const METERED: &str = "local before = os.clock() local reply = redis.pcall(unpac
 /// last word. Commands behind `!` are rare.
 const LISTS: &str = "RPUSH/LPUSH l & +|RPUSH l & +|LREM l 0/1/-1/3/-40 &|LPOS l &|LPOS l & RANK 2/-1/-3 COUNT 0/1/3 MAXLEN 0/#|\
     LINSERT l BEFORE/AFTER & &|LSET l #/-# &|LINDEX l #/-#|LRANGE l #/-# #/-#|LPOP/RPOP l ?|LMOVE l l LEFT RIGHT|LTRIM l ? -1/-2/-9|\
-    LMOVEM l l/l/other LEFT/RIGHT LEFT/RIGHT COUNT/EXACTLY ?/?/40 OBO/BULK|LMOVEM other l LEFT/RIGHT LEFT/RIGHT COUNT # OBO/BULK|\
+    LMOVEM l l/l/other LEFT/RIGHT LEFT/RIGHT COUNT/EXACTLY ?/?/40 OBO/BULK|LMOVEM l l LEFT RIGHT EXACTLY #/900 OBO|\
+    LMOVEM other l LEFT/RIGHT LEFT/RIGHT COUNT # OBO/BULK|\
     LTRIM l 0/#/-# -1/#/-#|OBJECT ENCODING l|!DUMP l|!60* LINSERT l BEFORE/AFTER 7 $|!60* LINSERT l AFTER 8 $|!PEXPIRE l 9999999";
 const STREAMS: &str = "40* XADD s > f &|9* XADD s > f ?|XGROUP CREATE s g/h 0 MKSTREAM|XREADGROUP GROUP g/h @ COUNT ?/25 STREAMS s >>|\
     XREADGROUP GROUP g @ COUNT 30 _/_/NOACK STREAMS s >>|XREADGROUP GROUP g @ COUNT ? STREAMS s 0/%|\

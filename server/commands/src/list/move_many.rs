@@ -204,7 +204,11 @@ pub(super) fn needs<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     };
     let source = KeyNeed {
         key: args[1],
-        selection: Selection::Take { head, tail },
+        selection: Selection::Take {
+            head,
+            tail,
+            min_len: request.min_count,
+        },
     };
     let destination = KeyNeed {
         key: args[2],

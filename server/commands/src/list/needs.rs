@@ -66,7 +66,11 @@ fn asked(rest: &[&[u8]]) -> usize {
 
 fn taken<'a>(count: usize, from_head: bool) -> Selection<ElementNames<'a>> {
     let (head, tail) = if from_head { (count, 0) } else { (0, count) };
-    Selection::Take { head, tail }
+    Selection::Take {
+        head,
+        tail,
+        min_len: 0,
+    }
 }
 
 /// BLPOP
@@ -114,7 +118,11 @@ pub(super) fn moved<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     };
     let from = KeyNeed {
         key: from,
-        selection: Selection::Take { head: 1, tail: 1 },
+        selection: Selection::Take {
+            head: 1,
+            tail: 1,
+            min_len: 0,
+        },
     };
     Some(smallvec![from, to])
 }

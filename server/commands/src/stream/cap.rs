@@ -12,7 +12,7 @@ const MIN_ENTRY_BYTES: usize = 16;
 #[derive(Clone, Copy, Default)]
 pub(super) struct ReplyCap {
     pub(super) max_count: Option<usize>,
-    max_bytes: Option<usize>,
+    pub(super) max_bytes: Option<usize>,
 }
 
 impl ReplyCap {

@@ -58,6 +58,7 @@ pub(super) fn recorded<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>
         let entries = Box::new(Selection::Entries {
             ids: id..=id,
             count: 1,
+            enough_bytes: usize::MAX,
             backwards: false,
         });
         Ok(Selection::Message {
@@ -87,6 +88,7 @@ fn range<'a>(args: &mut Args<'_>, backwards: bool) -> CommandResult<Selection<El
     Ok(Selection::Entries {
         ids,
         count,
+        enough_bytes: usize::MAX,
         backwards,
     })
 }
@@ -161,21 +163,22 @@ pub(super) fn last_entry<'a>(args: &[&'a [u8]], limits: &Limits) -> Option<KeyNe
 pub(super) fn read_after<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     let request = read::Request::parse(&mut Args::new(args), false).ok()?;
     Some(each_stream(args, &request, |ids| match ids {
-        [id] => after(id, request.count),
+        [id] => after(id, &request),
         ids => Selection::Stream(
             ids.iter()
-                .map(|id| StreamNeed::Entries(after(id, request.count)))
+                .map(|id| StreamNeed::Entries(after(id, &request)))
                 .collect(),
         ),
     }))
 }
 
 /// The entries that XREAD returns for an id.
-fn after<M: Default>(id: &[u8], count: usize) -> Selection<M> {
+fn after<M: Default>(id: &[u8], request: &read::Request<'_>) -> Selection<M> {
     match parse::id(id, 0).ok().and_then(StreamId::next) {
         Some(first) => Selection::Entries {
             ids: first..=StreamId::MAX,
-            count,
+            count: request.count,
+            enough_bytes: request.cap.max_bytes.unwrap_or(usize::MAX),
             backwards: false,
         },
         None if id == b"+" => last(),
@@ -188,6 +191,7 @@ pub(crate) fn last<M>() -> Selection<M> {
     Selection::Entries {
         ids: StreamId::MIN..=StreamId::MAX,
         count: 1,
+        enough_bytes: usize::MAX,
         backwards: true,
     }
 }

@@ -152,6 +152,7 @@ fn pop(bench: &mut Bench, model: &mut Model, head: bool, count: usize) {
     let selection = Selection::Take {
         head: at_head,
         tail: at_tail,
+        min_len: 0,
     };
     let popped = bench.entry(0, |txn| {
         txn.set_limits(limits());
@@ -223,6 +224,7 @@ fn entries(bench: &Bench, model: &Model, from: usize, count: usize, backwards: b
     let selection = Selection::Entries {
         ids: ids.clone(),
         count,
+        enough_bytes: usize::MAX,
         backwards,
     };
     view.focus([looking(b"stream", selection)], 0);

@@ -170,7 +170,11 @@ pub(super) fn grow(txn: &mut Txn<'_>, key: &[u8], number: u64) {
     let value = element(number);
     let takes = key == b"list" && number.is_multiple_of(3);
     let selection = match takes {
-        true => Selection::Take { head: 1, tail: 0 },
+        true => Selection::Take {
+            head: 1,
+            tail: 0,
+            min_len: 0,
+        },
         false => Selection::Add(End::Tail),
     };
     txn.focus([KeyNeed { key, selection }]);

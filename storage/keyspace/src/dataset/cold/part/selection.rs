@@ -63,6 +63,8 @@ pub enum Selection<M = Vec<Box<[u8]>>> {
         head: usize,
         /// How many are removed from the tail.
         tail: usize,
+        /// A list with fewer elements is not changed.
+        min_len: usize,
     },
     /// The elements of a list outside this range, which are removed.
     KeepRange {
@@ -77,6 +79,8 @@ pub enum Selection<M = Vec<Box<[u8]>>> {
         ids: RangeInclusive<StreamId>,
         /// The most entries to select.
         count: usize,
+        /// No further entry is needed once the fields and values of the selected ones have this size.
+        enough_bytes: usize,
         /// Whether to select the last entries.
         backwards: bool,
     },
@@ -164,7 +168,7 @@ impl<M> Selection<M> {
             |start: i64, stop: i64| (start < 0) == (stop < 0) && start.abs_diff(stop) < FEW as u64;
         match (stored.kind, self) {
             (_, Self::Size) | (Kind::List, Self::KeepRange { .. } | Self::Replace(_)) => true,
-            (Kind::List, &Self::Take { head, tail }) => head.saturating_add(tail) <= FEW,
+            (Kind::List, &Self::Take { head, tail, .. }) => head.saturating_add(tail) <= FEW,
             (Kind::List, &Self::Range { start, stop }) => are_few(start, stop),
             (Kind::List, Self::Find(search)) => search.matches <= FEW,
             (Kind::ZSet, Self::Ranks(selection)) => match *selection {
@@ -257,15 +261,25 @@ impl Focus {
             Selection::Ranks(selection) => Selection::Ranks(selection),
             Selection::Draw(drawn) => Selection::Draw(drawn),
             Selection::Range { start, stop } => Selection::Range { start, stop },
-            Selection::Take { head, tail } => Selection::Take { head, tail },
+            Selection::Take {
+                head,
+                tail,
+                min_len,
+            } => Selection::Take {
+                head,
+                tail,
+                min_len,
+            },
             Selection::KeepRange { start, stop } => Selection::KeepRange { start, stop },
             Selection::Entries {
                 ids,
                 count,
+                enough_bytes,
                 backwards,
             } => Selection::Entries {
                 ids,
                 count,
+                enough_bytes,
                 backwards,
             },
             Selection::Delete(ids) => Selection::Delete(ids),

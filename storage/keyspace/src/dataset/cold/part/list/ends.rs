@@ -146,7 +146,13 @@ impl Selection {
     /// How many elements the command removes from the head of a list of `len` elements, and how many from its tail.
     fn taken(&self, len: usize) -> (usize, usize) {
         match *self {
-            Self::Take { head, tail } => {
+            Self::Take {
+                head,
+                tail,
+                min_len,
+            } => {
+                // The part of a list that is too short is that of a pop at either end.
+                let (head, tail) = if len < min_len { (1, 1) } else { (head, tail) };
                 let head = head.min(len);
                 (head, tail.min(len - head))
             }

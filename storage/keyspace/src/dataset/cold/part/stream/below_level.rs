@@ -54,6 +54,7 @@ impl ElementReader<'_> {
                 ids,
                 count,
                 backwards,
+                ..
             } => part.entries(ids, *count, *backwards)?,
             Selection::Delete(ids) => part.ends()? && part.around(ids)?,
             Selection::KeepEntries { keep, limit } => {

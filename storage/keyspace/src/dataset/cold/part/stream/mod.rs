@@ -129,8 +129,9 @@ impl StreamPart<'_> {
             Selection::Entries {
                 ids,
                 count,
+                enough_bytes,
                 backwards,
-            } => self.read_entries(ids, *count, *backwards),
+            } => self.read_entries(ids, *count, *enough_bytes, *backwards),
             Selection::Delete(ids) => self.read_deleted(ids),
             &Selection::KeepEntries { keep, limit } => {
                 self.read_trimmed(keep, limit, References::Keep)

@@ -105,6 +105,7 @@ impl StreamNeed {
         Self::Entries(Selection::Entries {
             ids: StreamId::MIN..=StreamId::MAX,
             count,
+            enough_bytes: usize::MAX,
             backwards,
         })
     }

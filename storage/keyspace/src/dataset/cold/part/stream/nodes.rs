@@ -193,7 +193,7 @@ impl<'d> StreamPart<'d> {
     }
 
     pub(super) fn read_first_entry(&mut self) -> Gathered {
-        self.read_entries(&ALL, 1, false)
+        self.read_entries(&ALL, 1, usize::MAX, false)
     }
 
     /// Reads the nodes that hold `count` entries within `ids`, from one end.
@@ -201,6 +201,7 @@ impl<'d> StreamPart<'d> {
         &mut self,
         ids: &RangeInclusive<StreamId>,
         mut count: usize,
+        mut missing_bytes: usize,
         backwards: bool,
     ) -> Gathered {
         let (&start, &end) = (ids.start(), ids.end());
@@ -217,13 +218,21 @@ impl<'d> StreamPart<'d> {
             let node = node?;
             self.keep(&node)?;
             bytes += node.summary.size.bytes as usize;
-            count = count.saturating_sub(node.ids().filter(|id| ids.contains(id)).count());
+            for (_, entry_bytes) in node
+                .summary
+                .entries
+                .iter()
+                .filter(|(id, _)| ids.contains(id))
+            {
+                count = count.saturating_sub(1);
+                missing_bytes = missing_bytes.saturating_sub(*entry_bytes);
+            }
             let is_last = if backwards {
                 node.first <= start
             } else {
                 node.summary.last >= end
             };
-            if count == 0 || is_last {
+            if count == 0 || missing_bytes == 0 || is_last {
                 break;
             }
         }
