@@ -180,7 +180,7 @@ impl State {
             }
             ["CONFIG", "SET", _, value] => self.min_replicas = value.parse().expect("a number"),
             ["REPLCONF", "version", version] => {
-                drop(self.needs_version.take_if(|it| *it == version))
+                self.needs_version.take_if(|it| *it == version);
             }
             ["CLIENT", verb, ..] => self.is_paused = verb == "PAUSE",
             ["REPLICAOF", _, port] => self.is_fenced = port == "0",
