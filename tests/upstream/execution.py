@@ -25,6 +25,7 @@ import servers
 from redis_modules import Module
 
 T = TypeVar("T")
+STOP_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
 
 
 class Outcome(enum.Enum):
@@ -76,6 +77,8 @@ class Executor:
         if child == 0:
             try:
                 os.setpgid(0, 0)
+                for each in STOP_SIGNALS:
+                    signal.signal(each, signal.SIG_DFL)
                 redirect_output(log)
                 self.prepare(directory)
                 for item in produce():
@@ -92,6 +95,8 @@ class Executor:
                 while receiver.poll(self.timeout_seconds):
                     yield receiver.recv()
         finally:
+            # The child first: it may not have its own process group yet.
+            os.kill(child, signal.SIGKILL)
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(child, signal.SIGKILL)
             os.waitpid(child, 0)

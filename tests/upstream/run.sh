@@ -9,4 +9,6 @@
 need_pypi upstream
 begin_tests
 # Each test imports its file again. The compiled files stay out of the tests' directory.
-PYTHONPYCACHEPREFIX=$CACHE/upstream/compiled "$PYTHON" "$ROOT/tests/upstream/runner.py" --server "$TINYKV_BIN" "$@"
+PYTHONPYCACHEPREFIX=$CACHE/upstream/compiled "$PYTHON" "$ROOT/tests/upstream/runner.py" --server "$TINYKV_BIN" "$@" &
+PIDS+=($!)
+wait $!

@@ -2,12 +2,13 @@
 
 import argparse
 import importlib
+import signal
 import sys
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
-from execution import Executor, Outcome
+from execution import STOP_SIGNALS, Executor, Outcome
 from expectations import Group, group_of, matches, read_groups
 from redis_modules import MODULES
 
@@ -82,7 +83,16 @@ def report_groups(results: Results, groups: list[Group], is_whole_run: bool) -> 
                 print(f"      applies to no test: {pattern}")
 
 
+def stop(number: int, _: object) -> None:
+    """Exits through the `finally` clause that kills the running test and its servers. A second signal must not interrupt that."""
+    for each in STOP_SIGNALS:
+        signal.signal(each, signal.SIG_IGN)
+    sys.exit(128 + number)
+
+
 def main() -> None:
+    for each in STOP_SIGNALS:
+        signal.signal(each, stop)
     arguments = parse_arguments()
     groups = read_groups(HERE / f"{arguments.module}.left-out")
     logs = (arguments.logs or HERE.parents[1] / "target/suites/upstream-logs" / arguments.module).resolve()
