@@ -198,6 +198,8 @@ def count_failed_assertions() -> Callable[[], int]:
         nonlocal failed
         failed += not holds
         record(env, text, holds, depth + 1, message)
+        if not holds:
+            print("the last command:", " -> ".join(f"{part!r:.1000}" for part in servers.last_exchange))
 
     Env._assertion = counting
     return lambda: failed

@@ -11,7 +11,7 @@ class Module:
     prefix: str
     # The arguments whose directive has another name.
     renamed: dict[str, str] = field(default_factory=dict)
-    # The arguments that tune the module's threads or its garbage collector and have no directive, with the number of their values.
+    # The arguments that tune the module's internals, such as its threads, and have no directive, with the number of their values.
     without_directive: dict[str, int] = field(default_factory=dict)
     # The arguments of every server, unless a test gives another value.
     default_arguments: str | None = None
@@ -26,7 +26,8 @@ class Module:
             if name in self.without_directive:
                 del words[: self.without_directive[name]]
                 continue
-            options.append("--" + self.renamed.get(name, self.prefix + name[0].lower() + name[1:].lower().replace("_", "-")))
+            directive = name[0].lower() + name[1:].lower().replace("_", "-")
+            options.append("--" + self.renamed.get(name, self.prefix + directive.removeprefix(self.prefix)))
             if words:
                 value = words.pop(0)
                 options.append({"true": "yes", "false": "no"}.get(value.lower(), value))
@@ -50,7 +51,11 @@ MODULES = {
         default_arguments="TIMEOUT 0; DEFAULT_DIALECT 2",
         environment={"REJSON": "1"},
     ),
-    "timeseries": Module(prefix="ts-", renamed={"CHUNK_TYPE": "ts-encoding"}),
+    "timeseries": Module(
+        prefix="ts-",
+        renamed={"CHUNK_TYPE": "ts-encoding"},
+        without_directive={"DONT_ASSERT_ON_FAILIURE": 1, "GLOBAL-PASSWORD": 1, "TS-TOPOLOGY-EVENTS": 1},
+    ),
     "bloom": Module(prefix="bf-", renamed={"CF_MAX_EXPANSIONS": "cf-max-expansions"}),
     "json": Module(prefix="json-"),
 }

@@ -29,6 +29,9 @@ PORTS = range(12000, 20000)
 # Commands that only ask a module to tidy up its internal state, which TinyKV does not have. The client answers them itself.
 HOUSEKEEPING = [("TIMESERIES.REFRESHCLUSTER",), ("_FT.DEBUG", "GC_FORCEINVOKE"), ("_FT.DEBUG", "GC_FORCEBGINVOKE")]
 
+# The words of the latest command, and its reply.
+last_exchange: list[object] = []
+
 
 def free_ports() -> int:
     """The first of two free ports in a row. Runs side by side start at different ports."""
@@ -156,7 +159,9 @@ def adapt_client() -> None:
             words = (words[0][1:], *words[1:])
         if start and start[0].startswith("_FT.DEBUG"):
             print("the test uses an internal command:", *start)
-        return execute(client, *words, **options)
+        last_exchange[:] = [words, "an error"]
+        last_exchange[1] = reply = execute(client, *words, **options)
+        return reply
 
     redis.Redis.execute_command = execute_adapted
 
