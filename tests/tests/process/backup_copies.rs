@@ -143,6 +143,9 @@ fn a_cluster_whose_addresses_have_all_changed_keeps_its_old_series_until_it_adop
         assert!(warning(node).contains("RAFT.BACKUP ADOPT"));
     }
     assert_eq!(restored_keys(&url, &old), ["key"]);
+    // A node that is killed while it writes an object leaves such a file.
+    let unfinished = Path::new(&url).join(&old).join("unfinished-1");
+    std::fs::write(unfinished, "").expect("a file");
 
     until("the old series has been quiet", || {
         (cluster.nodes[0].client().text(&["RAFT.BACKUP", "ADOPT"]) == "1").then_some(())

@@ -11,7 +11,7 @@ use storage::ids::{FIRST_REGION, RegionId};
 use storage::peer_storage::bootstrap::FIRST_INDEX;
 use storage::proto::backup::{Claim, Cut, Head, Lineage, Manifest};
 
-use super::repository::{Damaged, Repository, Unavailable, readable};
+use super::repository::{Damaged, Repository, UNFINISHED, Unavailable, readable};
 use super::{of_region, time};
 
 /// A folder named by its start and its cluster, such as `20260301T143000.000123456Z-` and 32 hexadecimal digits.
@@ -419,7 +419,14 @@ impl<'r> Series<'r> {
         for folder in ["backups", "parts", "log", "cuts"] {
             self.delete_in(folder, |_| true)?;
         }
-        self.prune_regions(&[], 0)?;
+        for region in self.numbers("regions")?.into_iter().map(RegionId) {
+            self.delete_in(&log_folder(region), |_| true)?;
+        }
+        for name in self.repository.list(&self.name)? {
+            if name.starts_with(UNFINISHED) {
+                self.repository.delete(&self.path(name))?;
+            }
+        }
         self.repository.delete(&self.path("head"))?;
         self.repository.delete(&self.path("claim"))?;
         self.repository.delete(&self.path("lineage"))

@@ -8,7 +8,7 @@ use anyhow::{Context, anyhow};
 use base::process::privacy;
 use bytes::Bytes;
 
-use super::{DamageKind, ListingPage, Storage, Unavailable};
+use super::{DamageKind, ListingPage, Storage, UNFINISHED, Unavailable};
 use crate::cluster::identity;
 
 /// The errors of a network file system while its server is away.
@@ -45,7 +45,7 @@ impl Storage for DirectoryStorage {
     fn write(&self, name: &str, object: &Bytes) -> anyhow::Result<()> {
         let file = self.path(name);
         let folder = file.parent().context("an object has no name")?;
-        let unfinished = folder.join(format!("unfinished-{:x}", identity::random_u64()?));
+        let unfinished = folder.join(format!("{UNFINISHED}{:x}", identity::random_u64()?));
         let written = storage::dirs::make(folder).and_then(|()| {
             let mut out = privacy::create_file(&unfinished)?;
             out.write_all(object)?;

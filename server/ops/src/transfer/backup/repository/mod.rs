@@ -84,6 +84,9 @@ trait Storage {
     fn delete(&self, name: &str) -> anyhow::Result<()>;
 }
 
+/// Begins the name of a file that is being written. If the writer is killed, the file stays in its folder.
+pub(super) const UNFINISHED: &str = "unfinished-";
+
 type ListingPage = (Vec<String>, Option<String>);
 
 /// A store of named objects, with compression, encryption and retries.
