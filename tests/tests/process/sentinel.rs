@@ -96,8 +96,12 @@ impl Node {
         });
     }
 
-    fn assert_withholds(&self, other: &Known) {
-        let offers = self.offers(other);
+    fn assert_withholds(&self, other: &Known, fault: Fault) {
+        let mut offers = self.offers(other);
+        // As in Redis, ROLE lists a replica while it is connected, and a node that stops is connected until it exits.
+        if fault == Fault::Stop {
+            offers.remove("ROLE");
+        }
         assert!(!offers.values().any(|it| *it), "{other:?}: {offers:?}");
     }
 }
@@ -266,7 +270,8 @@ fn no_node_offers_a_lost_leader_from_the_failover_on() {
             until("another master", || {
                 node.master().filter(|port| *port != lost.port)
             });
-            node.assert_withholds(lost);
+            node.assert_withholds(lost, fault);
+            node.until_it_offers(lost, false);
         }
         for listener in &mut listeners {
             hear(
@@ -354,7 +359,7 @@ fn failover_hands_over_through_any_node_and_never_to_a_lost_one() {
         assert_ne!(node.master(), before);
         hear(&mut listener, "+switch-master ");
         for at in [first, second] {
-            trio.nodes[at].assert_withholds(&trio.known[lost]);
+            trio.nodes[at].assert_withholds(&trio.known[lost], Fault::Kill);
         }
     }
     trio.hurt(second, Fault::Kill);
