@@ -79,6 +79,9 @@ DIVIDED = [
 
 TESTED_APART = ["RANDOMKEY", "FUNCTION RESTORE"]
 
+# The Redis that these tests compare with lacks these commands. The Rust tests cover them.
+NOT_IN_REDIS = {"CLUSTERSCAN", "HIMPORT PREPARE", "HIMPORT DISCARD", "HIMPORT DISCARDALL"}
+
 
 def with_policy(rows):
     for name, *_, tips, _, subcommands in rows:
@@ -91,8 +94,7 @@ def test_no_command_is_left_out(masters):
     tested = {name for name, *_ in TO_EACH + SUMMED + DIVIDED}.union(TESTED_APART)
     # Valkey's COMMANDLOG is SLOWLOG under another name.
     named = {name.replace("COMMANDLOG", "SLOWLOG") for name in with_policy(masters.nodes[0].call("COMMAND"))}
-    # Redis has no CLUSTERSCAN to compare with. The process tests of sharding cover it.
-    assert named - {"CLUSTERSCAN"} == tested
+    assert named - NOT_IN_REDIS == tested
 
 
 def fits(reply, expected):
