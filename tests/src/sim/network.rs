@@ -36,7 +36,7 @@ impl NetworkFaults {
 /// A message takes up to this much longer than the latency of its link.
 const JITTER_NS: u64 = 1_950_000;
 
-/// What a node has sent over a [`Connection`].
+/// What a node has sent over a connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Traffic {
     /// The bytes of all entries.
