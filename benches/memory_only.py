@@ -6,6 +6,8 @@ drift: the values of a full cache change in size and type, while a few old keys 
 resync: a follower is killed and restarted, and gets millions of keys back. Then half of the keys expire at once, and the rest are flushed.
 It shows how long each takes, and the longest wait of another client.
 
+growth: a full, sharded cache grows from three nodes to six, while clients write. It shows the keys that it holds, and the clients' errors.
+
 soak: three nodes run the drift in cgroups with the manual's memory limit, and one of them is killed now and then. It needs root, and runs
 only with `--only soak`. It fails if a node ends by itself, or if the cluster loses its keys.
 """
@@ -16,7 +18,8 @@ import random
 import signal
 import time
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Sized
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from multiprocessing import Event, Process, Value
 from statistics import median
@@ -24,9 +27,10 @@ from statistics import median
 from comparison import data
 from comparison.cgroups import capped
 from comparison.contenders import Contender
-from comparison.launcher import NO_LOG, follows
+from comparison.launcher import NO_LOG, NODES, follows
 from comparison.servers import Group, Server, until
 from comparison.session import Session, arguments, positive, start
+from comparison.sharded import grow, placed
 from comparison.tables import NOTHING, print_head, print_row, print_title, say
 from comparison.wire import Client, ReplyError, encode
 
@@ -46,6 +50,9 @@ EXPIRED_LEFT_SHARE = 0.025
 # Memory counts as returned when this share of it is left.
 RETURNED_SHARE = 0.15
 RETURN_SECONDS = 60
+
+GROWTH_VALUE_BYTES = 1000
+GROWTH_DEPTH = 100
 
 
 def cache_directives(contender: Contender, *more: str) -> list[str]:
@@ -216,6 +223,54 @@ def measure_resync(session: Session, given: argparse.Namespace) -> None:
             print_row(contender.name, *cells, *expire_half(group, given.keys), *flush(group))
 
 
+@contextmanager
+def writing(servers: Sequence[Server], rate_mb: int, pipelines: list[tuple[float, int]]) -> Iterator[None]:
+    """A client of each server writes new keys meanwhile. Appends the seconds and the errors of each pipeline to `pipelines`."""
+    numbers, value, is_done = itertools.count(), data.random_text(GROWTH_VALUE_BYTES), Event()
+
+    def write(server: Server) -> None:
+        sets = ([encode("SET", data.key_name(next(numbers)), value) for _ in range(GROWTH_DEPTH)] for _ in iter(is_done.is_set, True))
+        with server.connect() as client:
+            for pipeline in paced(sets, rate_mb * MB / (len(servers) * GROWTH_DEPTH * GROWTH_VALUE_BYTES)):
+                sent = time.perf_counter()
+                errors = count_errors(client, pipeline)
+                pipelines.append((time.perf_counter() - sent, errors))
+
+    with ThreadPoolExecutor(len(servers)) as pool:
+        results = pool.map(write, servers)
+        try:
+            yield
+        finally:
+            is_done.set()
+        # Raises the error of a broken connection.
+        list(results)
+
+
+def wait_for_more(pipelines: Sized, count: int) -> None:
+    """Waits until this many further pipelines are answered."""
+    goal = len(pipelines) + count
+    until("the cache is full", lambda: len(pipelines) >= goal, pause_seconds=0.1, patience_seconds=600)
+
+
+def measure_growth(session: Session, given: argparse.Namespace) -> None:
+    """Prints the table of the growth."""
+    print_title("Growth", f"Each node has `maxmemory {given.maxmemory_mb}mb`. Clients write {given.rate_mb} MB/s at most.")
+    print_head("nodes", "seconds to grow", "keys when full", "errors", "longest wait, ms", "peak of a node, MB")
+    directives, pipelines = evicting(session.tinykv, given.maxmemory_mb), list[tuple[float, int]]()
+    with placed(session, NODES, directives) as group, writing(group.servers[:], given.rate_mb, pipelines):
+        for more in (0, NODES):
+            began = time.monotonic()
+            grow(session, group, more, directives)
+            seconds = f"{time.monotonic() - began:.0f}" if more else NOTHING
+            # Enough to replace all keys.
+            wait_for_more(pipelines, len(group.servers) * given.maxmemory_mb * MB // (NODES * GROWTH_DEPTH * GROWTH_VALUE_BYTES))
+            waits, errors = zip(*pipelines, strict=True)
+            pipelines.clear()
+            peak_mb = max(server.peak_bytes() for server in group.servers) / MB
+            figures = (f"{group.leader.key_count():,}", str(sum(errors)), f"{1e3 * max(waits):.0f}", f"{peak_mb:.0f}")
+            print_row(str(len(group.servers)), seconds, *figures)
+
+
 def send_to_any(servers: Sequence[Server], pipeline: list[bytes], clients: dict[int, Client]) -> bool:
     """Sends a pipeline to a random node. Returns whether all its commands have succeeded."""
     server = random.choice(servers)
@@ -261,8 +316,8 @@ def soak(session: Session, given: argparse.Namespace) -> None:
 def main() -> None:
     """Prints the tables."""
     parser = arguments(__doc__)
-    parser.add_argument("--only", choices=["drift", "resync", "soak"], help="only this table")
-    parser.add_argument("--maxmemory-mb", type=positive, default=300, help="of the drift and the soak (%(default)s)")
+    parser.add_argument("--only", choices=["drift", "resync", "growth", "soak"], help="only this table")
+    parser.add_argument("--maxmemory-mb", type=positive, default=300, help="of the drift, the growth and the soak (%(default)s)")
     parser.add_argument("--rate-mb", type=positive, default=50, help="the most that they write per second (%(default)s)")
     parser.add_argument("--keys", type=positive, default=5_000_000, help="of the resync (%(default)s)")
     parser.add_argument("--minutes", type=float, default=120, help="of the soak (%(default)s)")
@@ -274,6 +329,8 @@ def main() -> None:
             measure_drift(session, given)
         if given.only in (None, "resync"):
             measure_resync(session, given)
+        if given.only in (None, "growth"):
+            measure_growth(session, given)
         if given.only == "soak":
             soak(session, given)
 
