@@ -68,9 +68,13 @@ fn expressions_wait_for_their_level() {
         [1,2] | DEL | $[?(false)] | 2 | 0
         [[],[]] | DEL | $[?(@>=@)] | 2 | 0
         [1,2] | GET | $[:9223372036854775808] | a smaller number | [1,2]
-        {"a":{"b":1},"a~":2} | GET | $.a~ | [2] | ["b"]
-        {"a":{"b":1},"a~":2} | DEL | $.a~ | 1 | projection
-        {"a":1,"-$":{"a":2}} | GET | -$.a | 2 | [-1]"#;
+        {"a":{"b":1}} | GET | $.a~ | [] | ["b"]
+        {"a":{"b":1},"a~":2} | GET | $.a~ | [2] | [2]
+        {"a":{"b":1},"a~":2} | GET | .a~ | 2 | 2
+        {"a":{"b":1},"a~":2} | DEL | $.a~ | 1 | 1
+        [{"a~":1},{"a":{"b":1}}] | GET | $[?(@.a~)] | [{"a~":1}] | [{"a~":1}]
+        {"a":1} | GET | -$.a | Path does not exist | [-1]
+        {"a":1,"-$":{"a":2}} | GET | -$.a | 2 | 2"#;
     const SCRIPT: &str = "local reply = redis.pcall(unpack(ARGV)) return type(reply) == 'table' and reply.err or reply";
     let replicas = [SEARCH_PAGES, REDIS_8_10].map(Replica::at);
     for row in table.trim().lines() {

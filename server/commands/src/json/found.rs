@@ -32,7 +32,7 @@ pub(super) struct Found<'d> {
     /// The values of a projection, in place of `kept`.
     computed: Vec<Item<'d>>,
     pub(super) count: usize,
-    /// See [`Query::is_legacy`].
+    /// The reply describes one value. That of a projection is always a list.
     pub(super) is_legacy: bool,
 }
 
@@ -51,20 +51,20 @@ impl<'d> Found<'d> {
             return Ok(None);
         }
         let (mut kept, mut computed, mut count) = (SmallVec::new(), Vec::new(), 0);
-        match query {
-            Query::Path(path) => {
-                path.select(root, rules, &mut |value, _| {
-                    count += 1;
-                    if count <= MAX_KEPT {
-                        kept.push(value);
-                    }
-                    Ok(())
-                })?;
-            }
-            Query::Projection(projection) => {
-                (computed, _) = projection.compute(root, rules)?;
-                count = computed.len();
-            }
+        let mut is_legacy = false;
+        if let Some(path) = query.path() {
+            is_legacy = path.is_legacy;
+            path.select(root, rules, &mut |value, _| {
+                count += 1;
+                if count <= MAX_KEPT {
+                    kept.push(value);
+                }
+                Ok(())
+            })?;
+        }
+        if let Some(projection) = query.projection().filter(|_| count == 0) {
+            (computed, _) = projection.compute(root, rules)?;
+            (count, is_legacy) = (computed.len(), false);
         }
         let found = Self {
             root,
@@ -72,7 +72,7 @@ impl<'d> Found<'d> {
             kept,
             computed,
             count,
-            is_legacy: query.is_legacy(),
+            is_legacy,
         };
         let is_deferred =
             found.first().is_some_and(Json::is_paged) && ctx.defers(object.all_work());

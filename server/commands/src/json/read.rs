@@ -104,10 +104,9 @@ pub(super) fn get(
         return write_expanded(&matches, options.format, rules, out);
     }
     // If one path is not a legacy path, all paths get the reply form of `$`.
-    let is_legacy = options
-        .paths
+    let is_legacy = matches
         .iter()
-        .all(|text| path::is_legacy(text, rules));
+        .all(|(text, found)| found.is_legacy || path::is_legacy(text, rules));
     let is_missing = |found: &Found<'_>| found.is_legacy && found.count == 0;
     if is_legacy && matches.iter().any(|(_, found)| is_missing(found)) {
         return Err(NO_PATH);
@@ -265,14 +264,14 @@ pub(super) fn mget(
         let Some(found) = Found::of(ctx, rules, &object, (path, text))? else {
             return Ok(());
         };
-        if path.is_legacy() && found.count == 0 {
+        if found.is_legacy && found.count == 0 {
             out.null();
             continue;
         }
         let form = Text {
             rules,
             style: Style::default(),
-            is_legacy: path.is_legacy(),
+            is_legacy: found.is_legacy,
         };
         out.bulk(&form.of(&[(text, found)])?);
         rules.meter.check_reply(out.since(start).len())?;

@@ -114,7 +114,7 @@ impl<'a> Parser<'a> {
 
     /// The right side of `=~`. A string there keeps its backslashes, which belong to the pattern.
     fn pattern(&mut self) -> CommandResult<Term<'a>> {
-        if matches!(self.peek(), Some(b'"' | b'\'')) && !self.grammar.unescapes_patterns {
+        if matches!(self.peek(), Some(b'"' | b'\'')) && !self.grammar.is_of_redis_8_10 {
             let start = self.rest;
             let text = self.quoted(true)?;
             if !self.grammar.has_expressions || self.ends_condition() {
@@ -176,6 +176,7 @@ impl<'a> Parser<'a> {
     /// Parses `~`, or any number of `.function(arguments)`.
     pub(super) fn methods(&mut self, mut receiver: Term<'a>) -> CommandResult<Term<'a>> {
         if self.takes("~") {
+            self.has_tilde_operator = true;
             return Ok(receiver.then(Function::Keys, Vec::new()));
         }
         while let Some(name) = self.method_name() {

@@ -1,7 +1,8 @@
 //! Parses the text of a path into steps. Spaces are allowed between any two tokens.
 //!
 //! The grammar with expressions is that of Redis 8.10. It rejects a few older paths, such as `$.a~b` and `$[?(@size>1)]`. These keep their
-//! meaning, because the older grammar gets each text that the newer one rejects.
+//! meaning, because the older grammar gets each text that the newer one rejects. A few texts, such as `$.a~`, are valid in both grammars
+//! and differ in meaning. Programs for earlier releases rely on the older meaning, so it takes precedence.
 
 use std::borrow::Cow;
 
@@ -29,8 +30,8 @@ pub(in crate::json) const NOT_A_PATH: CommandError = CommandError::of_text(
 #[derive(Clone, Copy)]
 pub(super) struct Grammar {
     pub(super) has_expressions: bool,
-    /// A string after `=~` is read like any other, so a backslash for the pattern must be doubled.
-    pub(super) unescapes_patterns: bool,
+    /// Redis 8.10 has executed the command. It reads a string after `=~` like any other, so a backslash for the pattern must be doubled.
+    pub(super) is_of_redis_8_10: bool,
     max_parts: usize,
 }
 
@@ -38,7 +39,7 @@ impl Grammar {
     fn of(rules: &Rules) -> Self {
         Self {
             has_expressions: rules.has_expressions,
-            unescapes_patterns: rules.is_redis_8_10(),
+            is_of_redis_8_10: rules.is_redis_8_10(),
             max_parts: match rules.meter.is_on {
                 true => MAX_PARTS,
                 false => usize::MAX,
@@ -49,8 +50,23 @@ impl Grammar {
     fn older(self) -> Self {
         Self {
             has_expressions: false,
-            unescapes_patterns: false,
+            is_of_redis_8_10: false,
             ..self
+        }
+    }
+
+    /// Gives precedence to the path that `text` is in the older grammar, if it is one.
+    #[cold]
+    fn with_older_meaning<'a>(self, query: Query<'a>, text: &'a [u8]) -> Query<'a> {
+        if self.is_of_redis_8_10 {
+            return query;
+        }
+        match (self.older().read(text), query) {
+            (Ok(Query::Path(path)), Query::Projection(projection)) => {
+                Query::Either(path, projection)
+            }
+            (Ok(older), _) => older,
+            (Err(_), query) => query,
         }
     }
 
@@ -64,12 +80,16 @@ impl Grammar {
             len: text.len(),
             nesting: 0,
             parts: 0,
+            has_tilde_operator: false,
         };
         if !text.is_ascii() && str::from_utf8(text).is_err() {
             return Err(parser.expected("UTF-8"));
         }
         let query = parser.query()?;
         match parser.peek() {
+            None if parser.has_tilde_operator || matches!(query, Query::Projection(_)) => {
+                Ok(self.with_older_meaning(query, text))
+            }
             None => Ok(query),
             Some(_) if self.has_expressions => {
                 Err(parser.expected("a step, an operator or the end"))
@@ -94,13 +114,8 @@ impl<'a> Query<'a> {
 impl<'a> Path<'a> {
     /// Parses a path, and refuses a projection.
     pub fn parse(text: &'a [u8], rules: &Rules) -> CommandResult<Self> {
-        let path = match Query::parse(text, rules)? {
-            Query::Path(path) => path,
-            // Whoever has accepted `$.name~` as a path has taken the tilde for a part of the name.
-            Query::Projection(_) => match Grammar::of(rules).older().read(text) {
-                Ok(Query::Path(path)) if rules.is_copied => path,
-                _ => return Err(NOT_A_PATH),
-            },
+        let (Query::Path(path) | Query::Either(path, _)) = Query::parse(text, rules)? else {
+            return Err(NOT_A_PATH);
         };
         if rules.module.is_some() {
             path.check_foreign(text, rules)?;
@@ -182,6 +197,8 @@ pub(super) struct Parser<'a> {
     len: usize,
     nesting: usize,
     parts: usize,
+    /// `~` has been read as an operator, where the older grammar may read a part of a name.
+    pub(super) has_tilde_operator: bool,
 }
 
 impl<'a> Parser<'a> {

@@ -15,16 +15,29 @@ pub enum Query<'a> {
     Path(Path<'a>),
     /// Computes values.
     Projection(Projection<'a>),
+    /// A text such as `$.name~`. It is the path if that has a match, and otherwise the projection.
+    Either(Path<'a>, Projection<'a>),
 }
 
 /// An expression such as `$.price * 2` or `$.tags.length()`.
 #[derive(Debug, PartialEq)]
 pub struct Projection<'a>(pub(super) Term<'a>);
 
-impl Query<'_> {
-    /// Whether the reply describes one value. That of a projection is always a list.
-    pub(in crate::json) fn is_legacy(&self) -> bool {
-        matches!(self, Self::Path(path) if path.is_legacy)
+impl<'a> Query<'a> {
+    /// The path to follow.
+    pub(in crate::json) fn path(&self) -> Option<&Path<'a>> {
+        match self {
+            Self::Path(path) | Self::Either(path, _) => Some(path),
+            Self::Projection(_) => None,
+        }
+    }
+
+    /// The projection to compute if no path has a match.
+    pub(in crate::json) fn projection(&self) -> Option<&Projection<'a>> {
+        match self {
+            Self::Projection(projection) | Self::Either(_, projection) => Some(projection),
+            Self::Path(_) => None,
+        }
     }
 
     /// Calls `visit` for each match or computed value, and returns the fuel used.
@@ -34,14 +47,19 @@ impl Query<'_> {
         rules: &Rules,
         mut visit: impl FnMut(Json<'_>) -> CommandResult,
     ) -> CommandResult<u64> {
-        match self {
-            Self::Path(path) => path.select(root, rules, &mut |value, _| visit(value)),
-            Self::Projection(projection) => {
-                let (items, steps) = projection.compute(root, rules)?;
-                items.iter().try_for_each(|item| visit(item.json()))?;
-                Ok(steps)
-            }
+        let (mut fuel, mut has_match) = (0, false);
+        if let Some(path) = self.path() {
+            fuel = path.select(root, rules, &mut |value, _| {
+                has_match = true;
+                visit(value)
+            })?;
         }
+        if !has_match && let Some(projection) = self.projection() {
+            let (items, steps) = projection.compute(root, rules)?;
+            items.iter().try_for_each(|item| visit(item.json()))?;
+            fuel += steps;
+        }
+        Ok(fuel)
     }
 }
 
