@@ -1,7 +1,7 @@
 //! Suggestions and documents before their level, and what they cost a script.
 
 use state_machine::Call;
-use storage::level::{SEARCH, SEARCH_PAGES};
+use storage::level::{REDIS_8_10, SEARCH, SEARCH_PAGES};
 
 use super::cluster::{Cluster, Mode};
 use super::script_work::Replica;
@@ -36,6 +36,23 @@ fn commands_and_payloads_wait_for_their_level() {
                 Replica::at(level).apply(&["EVAL", &format!("return redis.pcall({call})"), "0"]);
             assert!(reply.contains(expected), "{call}: {reply}");
         }
+    }
+}
+
+#[test]
+fn a_score_of_zero_and_a_prefix_of_100_characters_wait_for_their_level() {
+    let text = "a".repeat(100);
+    for (level, count, found) in [
+        (SEARCH_PAGES, "1", "Invalid query"),
+        (REDIS_8_10, "2", &text),
+    ] {
+        let replica = Replica::at(level);
+        replica.apply(&["FT.SUGADD", "s", &text, "1"]);
+        assert_eq!(replica.apply(&["FT.SUGADD", "s", "b", "0"]), count);
+        let script =
+            "local reply = redis.pcall('FT.SUGGET', 's', ARGV[1]) return reply.err or reply[1]";
+        let reply = replica.apply(&["EVAL", script, "0", &text]);
+        assert!(reply.contains(found), "{reply}");
     }
 }
 

@@ -3,6 +3,7 @@
 use keyspace::dataset::View;
 use keyspace::types::suggestions::{Suggestion, Suggestions, fold};
 use resp::Writer;
+use storage::level::{Level, REDIS_8_10};
 
 use super::{count_letters, suggestions};
 use crate::args::Args;
@@ -11,10 +12,15 @@ use crate::context::ReadContext;
 use crate::error::{CommandError, CommandResult};
 use crate::number::parse_f64;
 
-/// Redis refuses longer prefixes.
-const MAX_PREFIX_BYTES: usize = 199;
-const MAX_PREFIX_LETTERS: usize = 99;
 const DEFAULT_COUNT: usize = 5;
+
+/// The most characters and bytes of a prefix, as in Redis. Scripts see the limit, so it depends on the level.
+fn max_prefix(level: Level) -> (usize, usize) {
+    match level >= REDIS_8_10 {
+        true => (100, 200),
+        false => (99, 199),
+    }
+}
 
 /// The score of the string that was typed in full.
 const WHOLE_SCORE: f32 = i32::MAX as f32;
@@ -46,9 +52,9 @@ struct Query {
 
 impl Query {
     /// Parses the arguments after the key.
-    fn parse(args: &mut Args<'_>) -> CommandResult<Self> {
-        let prefix = args.bytes()?;
-        if prefix.len() > MAX_PREFIX_BYTES {
+    fn parse(args: &mut Args<'_>, level: Level) -> CommandResult<Self> {
+        let (prefix, (_, max_bytes)) = (args.bytes()?, max_prefix(level));
+        if prefix.len() > max_bytes {
             return Err(CommandError::reply("Invalid query length"));
         }
         let mut query = Self {
@@ -141,13 +147,15 @@ pub(super) fn get(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let (key, query) = (args.bytes()?, Query::parse(args)?);
+    let level = ctx.view.dataset().level();
+    let (key, query) = (args.bytes()?, Query::parse(args, level)?);
     let Some(object) = ctx.view.lookup(key)? else {
         out.array(0);
         return Ok(());
     };
     let all = suggestions(&object)?;
-    if query.prefix_letters > MAX_PREFIX_LETTERS {
+    let (max_letters, _) = max_prefix(level);
+    if query.prefix_letters > max_letters {
         return Err(CommandError::reply("Invalid query"));
     }
     if ctx.defers_counting(&object, all.len(), || {
@@ -175,7 +183,7 @@ pub(super) fn get(
 
 /// The fuel of FT.SUGGET.
 pub(super) fn cost(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    let query = Query::parse(&mut Args::after(args, 1))?;
+    let query = Query::parse(&mut Args::after(args, 1), view.dataset().level())?;
     let Some(object) = view.peek(args[1])? else {
         return Ok(0);
     };

@@ -3,15 +3,16 @@
 mod docs;
 mod get;
 
-use keyspace::dataset::{KeyNeed, Object, View};
+use keyspace::dataset::{KeyNeed, Object, Txn, View};
 use keyspace::types::suggestions::{MAX_TEXT_BYTES, Suggestions};
 use resp::Writer;
+use storage::level::REDIS_8_10;
 
 use crate::args::Args;
 use crate::budget;
 use crate::context::{ReadContext, WriteContext};
 use crate::cost::Cost;
-use crate::effects::rules;
+use crate::effects::{Effects, Write, rules};
 use crate::error::{CommandError, CommandResult};
 use crate::key_specs::{DELETE, INSPECT, READ, UPDATE};
 use crate::needs;
@@ -27,7 +28,7 @@ const MAX_TEXT_LETTERS: usize = 255;
 /// The commands for suggestions.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write(docs::SUGADD, -4, GROUP, &[UPDATE], add)
-        .effects(rules::same)
+        .effects(effects_of_add)
         .selecting(needs::one_member)
         .cost(Cost::Of(cost_of_change))
         .time(Time::Quick)
@@ -50,6 +51,15 @@ fn suggestions<'o>(object: &'o Object<'_>) -> CommandResult<&'o Suggestions> {
 
 fn count_letters(text: &[u8]) -> usize {
     String::from_utf8_lossy(text).chars().count()
+}
+
+fn parse_score(text: &[u8]) -> f32 {
+    parse_f64(text).map_or(f32::NAN, |it| it as f32)
+}
+
+/// Whether the command is an FT.SUGADD with a score or increment of 0, which Redis ignores before 8.10.
+pub fn adds_zero_score(args: &[&[u8]]) -> bool {
+    matches!(args, [name, _, _, score, ..] if name.eq_ignore_ascii_case(b"FT.SUGADD") && parse_score(score) == 0.0)
 }
 
 /// The fuel for folding and finding a string, and for writing its old payload again.
@@ -85,7 +95,7 @@ fn add(ctx: &mut WriteContext<'_, '_>, args: &mut Args<'_>, out: &mut Writer<'_>
             .unwrap_or_default(),
         None => (0.0, 0),
     };
-    let given = parse_f64(score).map_or(f32::NAN, |it| it as f32);
+    let given = parse_score(score);
     let score = if increments { old_score + given } else { given };
     if score.is_nan() {
         return Err(CommandError::reply("ERR invalid score"));
@@ -95,7 +105,7 @@ fn add(ctx: &mut WriteContext<'_, '_>, args: &mut Args<'_>, out: &mut Writer<'_>
         budget::reserve(ctx.txn, old_bytes)?;
     }
     // Redis answers the others with the unchanged length, and sends them to its replicas. An error would stop such a link.
-    let is_stored = given != 0.0
+    let is_stored = (given != 0.0 || ctx.txn.level() >= REDIS_8_10)
         && (1..=MAX_TEXT_BYTES).contains(&text.len())
         && count_letters(text) <= MAX_TEXT_LETTERS;
     let len = ctx.txn.edit_suggestions(key, |all, edit| {
@@ -107,6 +117,33 @@ fn add(ctx: &mut WriteContext<'_, '_>, args: &mut Args<'_>, out: &mut Writer<'_>
     })?;
     ctx.txn.notify("ft.sugadd", key);
     out.integer(len as i64);
+    Ok(())
+}
+
+/// The command itself, unless an older replica would ignore it. Such a replica reaches a score of 0 only through an increment.
+fn effects_of_add(
+    write: &Write<'_>,
+    txn: &mut Txn<'_>,
+    effects: &mut Effects,
+) -> storage::Result<()> {
+    if !adds_zero_score(write.args) || txn.level() < REDIS_8_10 {
+        return rules::same(write, txn, effects);
+    }
+    let (name, key, text) = (write.args[0], write.args[1], write.args[2]);
+    let (db, view) = (txn.db(), txn.view());
+    let object = view.peek(key)?;
+    let mut add = |rest: &[&[u8]]| effects.push(db, &[&[name, key, text], rest].concat());
+    match object.as_ref().and_then(|it| it.suggestions()?.get(text)) {
+        None => add(&write.args[3..]),
+        Some(stored) if stored.score == 0.0 => {
+            add(&[b"1", b"PAYLOAD", stored.payload]);
+            add(&[b"-1", b"INCR"]);
+        }
+        Some(stored) => {
+            let score = stored.score.to_string();
+            add(&[score.as_bytes(), b"PAYLOAD", stored.payload]);
+        }
+    }
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 //! on the primary.
 
 use commands::stream::drop_propagated_limit;
+use commands::suggestions::adds_zero_score;
 use resp::Arguments;
 use storage::proto::store::JsonModule;
 
@@ -13,6 +14,9 @@ pub(super) fn correct(args: &mut Arguments<'_>, module: Option<JsonModule>) {
     drop_propagated_limit(args);
     if module.is_none_or(|it| it.version >= AFTER_REDIS_8_8) {
         move_appended_timestamp(args);
+    } else if adds_zero_score(args) {
+        // The primary has only created the key. An empty string has that effect here.
+        args[2] = b"";
     }
 }
 
@@ -57,5 +61,13 @@ mod tests {
             }
         }
         assert_eq!(corrected(appended, Some(JsonModule::REDIS_8_8)), appended);
+    }
+
+    #[test]
+    fn a_score_of_zero_adds_a_suggestion_only_if_it_did_on_the_primary() {
+        let (older, newer) = (Some(JsonModule::REDIS_8_8), Some(JsonModule::redis(81_000)));
+        assert_eq!(corrected("ft.sugadd k a 0.0", older), "ft.sugadd k  0.0");
+        assert_eq!(corrected("ft.sugadd k a 0.1", older), "ft.sugadd k a 0.1");
+        assert_eq!(corrected("ft.sugadd k a 0.0", newer), "ft.sugadd k a 0.0");
     }
 }

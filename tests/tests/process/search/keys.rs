@@ -9,7 +9,7 @@ const DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];
 fn contents(client: &mut Client) -> [String; 2] {
     [
         "DEBUG DIGEST-VALUE small large empty copied d:0 d:1 d:2",
-        "FT.SUGGET small a",
+        "FT.SUGGET small a WITHSCORES WITHPAYLOADS",
     ]
     .map(|it| say(client, it))
 }
@@ -26,7 +26,7 @@ fn a_replica_gets_suggestions_and_documents() {
         &[
             ("FT.SUGADD small ac 1 PAYLOAD p", "1"),
             ("FT.SUGADD small ab 1", "2"),
-            ("FT.SUGADD empty a 0", "0"),
+            (&format!("FT.SUGADD empty {} 1", "a".repeat(256)), "0"),
             (&format!("FT.SUGADD large a 0.1 PAYLOAD {noise}"), "1"),
             ("FT.SUGADD large zero 2", "2"),
             ("FT.SUGADD large zero -2 INCR", "2"),
@@ -48,6 +48,10 @@ fn a_replica_gets_suggestions_and_documents() {
         &[
             ("COPY small copied", "1"),
             ("FT.SUGADD small ab 1 INCR", "2"),
+            // The replica takes its primary for Redis 8.8, which ignores a score of 0.
+            ("FT.SUGADD small ad 0 PAYLOAD new", "3"),
+            ("FT.SUGADD small ac 0", "3"),
+            ("FT.SUGADD small ab 0 INCR PAYLOAD changed", "3"),
             ("FT.SUGDEL large a", "1"),
             ("FT.ADD i d:0 0.5 REPLACE FIELDS m 1", "OK"),
             ("FT.ADD i d:1 1 REPLACE IF @n>1 FIELDS n 7", "NOADD"),
