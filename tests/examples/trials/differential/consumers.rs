@@ -57,6 +57,8 @@ fn same_fields(ours: &Frame, theirs: &Frame) -> bool {
         ours.get(name).is_some_and(|ours| match *name {
             // Of Redis's own index.
             b"radix-tree-nodes" => true,
+            // A trim by MINID leaves an empty node there if the node's last entry was deleted before.
+            b"radix-tree-keys" if ours.as_integer().map(|it| it + 1) == theirs.as_integer() => true,
             // Valkey counts as Redis 7.2 does: wrongly after some trims and deletions, and beyond the entries that were added.
             b"entries-read" | b"lag" if other() == Other::Valkey => true,
             name if TIMES.contains(&name) => is_about(ours, theirs),

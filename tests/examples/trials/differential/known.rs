@@ -48,6 +48,11 @@ const KNOWN: &[(&[Other], &str, Rule)] = &[
     })),
     // Both take a huge index for a small one.
     (BOTH, "LSET", Rule::Avoid(|command| command.iter().filter_map(|arg| integer(arg)).any(|it| i32::try_from(it).is_err()))),
+    // Both delete the key if its TTL overflows. TinyKV returns an error.
+    (BOTH, "RESTORE", Rule::Avoid(|command| {
+        let ttl_ms = command.get(2).and_then(|arg| integer(arg));
+        ttl_ms.is_some_and(|it| it > i64::MAX / 2) && !has_word(command, "ABSTTL")
+    })),
     // Programs for TinyKV 0.4 may rely on what Redis 7 accepts: an empty cursor is 0, and so is an empty element for SORT.
     (BOTH, "SCAN HSCAN SSCAN ZSCAN", Rule::Allow(|_, _, theirs| is(theirs, "ERR invalid cursor"))),
     (BOTH, "SORT SORT_RO", Rule::Allow(|_, ours, theirs| !ours.is_error() && is(theirs, "ERR One or more scores"))),
