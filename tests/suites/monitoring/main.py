@@ -102,11 +102,11 @@ def main() -> None:
             os.kill(node.pid, signal.SIGKILL)
             if page:
                 browser.await_text(page, "#findings", finding)
-                browser.await_text(page, "#changes", f"Node {node.id} does not answer")
+                browser.await_text(page, "#changes", f"Node {node.id} is not responding")
             scrapers.await_alert(given.prometheus, alert)
         os.kill(first.pid, signal.SIGKILL)
         if page:
-            browser.await_text(page, "#state", "does not answer")
+            browser.await_text(page, "#state", "is not responding")
         scrapers.await_alert(given.prometheus, "TinyKVNodeDown")
     print("lost nodes are reported")
 
