@@ -9,6 +9,7 @@ from ..cross_region import ALONE, BESIDE_THE_QUEUE, NOT_SHARDED, SHARDED
 from ..follower_reads import AT_A_FOLLOWER, AT_THE_LEADER, BESIDE_WRITERS, FORWARDED
 from ..read_leases import PLACES, WAYS
 from ..tables import NOTHING, mean_ratio, ratio
+from ..zones import COMMANDS_PER_SECOND, IDLE, ROUND_TRIP_SECONDS
 from .blocks import MEAN_LABEL, pipelining, product, ratio_with_spread, table
 from .samples import Measured
 
@@ -129,3 +130,19 @@ def backlog(part: Measured) -> list[str]:
         rows.append([name, str(it["job_bytes"] >> 10), *cells])
     note = f"Each queue drains one backlog of {part.plan.backlog_mb:,} MB. Each round without a backlog drains up to {BATCH_MB} MB."
     return [*table(head, rows), "", note]
+
+
+def round_trips(part: Measured) -> list[str]:
+    """A line for each request."""
+    rows = [[row, *(f"{it:.1f}" for it in places)] for row, places in part.samples["round_trips"].items()]
+    note = f"Each value is the median latency on an emulated network, divided by its round trip of {ROUND_TRIP_SECONDS * 1000:.0f} ms."
+    return [*table(["Request", "At the leader", "At a follower"], rows), "", note]
+
+
+def traffic(part: Measured) -> list[str]:
+    """A line for each command, and one for an idle cluster."""
+    sent = part.samples["traffic"]
+    rows = [[row, f"{round(it, -1):,.0f}"] for row, it in sent.items()]
+    monthly = f"An idle cluster sends {sent[IDLE] * 30 * 86_400 / 1e9:.0f} GB in 30 days."
+    note = f"The commands are sent at {COMMANDS_PER_SECOND} per second. The bytes include the headers of TCP and IP."
+    return [*table(["For", "Bytes between zones"], rows), "", monthly, note]

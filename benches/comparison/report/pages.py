@@ -17,6 +17,7 @@ README = Path("README.md")
 PAGE = Path("docs/performance.md")
 FEATURES = Path("docs/feature-performance.md")
 SIZING = Path("docs/sizing.md")
+ZONES = Path("docs/zones.md")
 CHART = Path("docs/performance.svg")
 
 MOST_PAGE_BYTES = 18_000
@@ -32,17 +33,19 @@ class Block:
     lines: Callable[[Run], list[str]]
 
 
+def _of_part(name: str, table: Callable[[Measured], list[str]]) -> Block:
+    """A block that shows one part, and ends with its source."""
+
+    def lines(run: Run) -> list[str]:
+        shown = table(run[name])
+        return [*shown, *([""] if shown[-1].startswith(("|", "- ", "  ")) else []), blocks.source(run[name])]
+
+    return Block([name], lines)
+
+
 def _of_parts(tables: Mapping[str, Callable[[Measured], list[str]]]) -> dict[str, Block]:
-    """Blocks that each show the part of the same name, and end with its source."""
-
-    def block(name: str) -> Block:
-        def lines(run: Run) -> list[str]:
-            shown = tables[name](run[name])
-            return [*shown, *([""] if shown[-1].startswith(("|", "- ", "  ")) else []), blocks.source(run[name])]
-
-        return Block([name], lines)
-
-    return {name: block(name) for name in tables}
+    """Blocks that each show the part of the same name."""
+    return {name: _of_part(name, table) for name, table in tables.items()}
 
 
 PAGES = {
@@ -74,6 +77,7 @@ PAGES = {
         }
     ),
     SIZING: _of_parts({"maxdisk": features.maxdisk}),
+    ZONES: {"round-trips": _of_part("zones", features.round_trips), "traffic": _of_part("zones", features.traffic)},
 }
 
 

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from .. import backlog, cluster, memory, speed, volumes, workloads
+from .. import backlog, cluster, memory, speed, volumes, workloads, zones
 from ..beyond_memory import beyond_memory
 from ..conda import KVROCKS, REDIS, VALKEY, Package, need_numpy
 from ..cross_region import cross_region
@@ -55,6 +55,7 @@ def _vector_sets(session: Session, plan: Plan) -> object:
 # In the order of the run.
 PARTS = {
     "latency": Part(latency, (REDIS,), missing=volumes.missing),
+    "zones": Part(zones.zones, (), {"rounds": 1}, zones.missing),
     "failover": Part(failovers, (REDIS, VALKEY, KVROCKS)),
     "same-promise": Part(same_promise, (REDIS,)),
     "three-nodes": Part(cluster.replicated, (REDIS, VALKEY)),
