@@ -18,6 +18,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, TypeVar
 
+import pytest
 from RLTest.env import Defaults, Env
 from RLTest.env_spec import resolve_spec
 
@@ -174,7 +175,7 @@ def run_tests(tests: list[str], log_of: Callable[[str], Path]) -> Iterator[Outco
             outcome = Outcome.PASSED
         except unittest.SkipTest:
             outcome = Outcome.SKIPPED
-        except Exception:
+        except (Exception, pytest.fail.Exception):
             traceback.print_exc()
             outcome = Outcome.FAILED
         if failed_assertions() > before:

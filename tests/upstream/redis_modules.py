@@ -23,7 +23,7 @@ class Module:
         words = list(arguments)
         while words:
             name = words.pop(0).upper()
-            if name in self.without_directive:
+            if name in self.without_directive and len(words) >= self.without_directive[name]:
                 del words[: self.without_directive[name]]
                 continue
             directive = name[0].lower() + name[1:].lower().replace("_", "-")

@@ -14,7 +14,7 @@ from redis_modules import MODULES
 
 HERE = Path(__file__).resolve().parent
 # Slow to import, so the child processes inherit them.
-PRELOADED = ["deepdiff", "faker", "numpy", "pytest", "scipy.spatial"]
+PRELOADED = ["deepdiff", "faker", "numpy", "scipy.spatial"]
 
 # The outcome of each test. A test that is left out has none.
 Results = dict[str, Outcome | None]
