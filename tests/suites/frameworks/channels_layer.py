@@ -6,11 +6,13 @@ import sys
 from channels_redis.core import RedisChannelLayer
 
 MESSAGES = 50
+# The layer blocks for 5 s at a time, which is also the default timeout of redis-py 8. The two would race, with Redis too.
+SOCKET_TIMEOUT_SECONDS = 30
 
 
 async def main(ports: list[int]) -> None:
     """Each process of an application would have a layer of its own."""
-    layers = [RedisChannelLayer(hosts=[("127.0.0.1", port)]) for port in ports]
+    layers = [RedisChannelLayer(hosts=[{"host": "127.0.0.1", "port": port, "socket_timeout": SOCKET_TIMEOUT_SECONDS}]) for port in ports]
     sender, receiver = layers[0], layers[-1]
     channel = await receiver.new_channel()
     waiting = asyncio.create_task(receiver.receive(channel))
