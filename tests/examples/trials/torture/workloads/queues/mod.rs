@@ -133,6 +133,8 @@ impl Workload for Queues {
         let mut next_end = FIRST_END;
         let ended = all().try_for_each(|queue| end_workers(&self.stage, queue, &mut next_end));
         self.workers.stop();
+        // A worker that is stopped in the middle of a take makes its job look lost, or present in two lists.
+        ended.map_err(|hang| format!("{hang}. The jobs cannot be checked"))?;
         let mut queues: Vec<Queue> = all().map(|queue| queue.lock().clone()).collect();
         for queue in &mut queues {
             read_what_is_stored(&self.stage, queue)?;
@@ -142,9 +144,7 @@ impl Workload for Queues {
             blow: self.stage.blow(),
             terms: self.stage.setting.terms,
         };
-        let mut verdict = jobs.verdict();
-        verdict.faults.extend(ended.err());
-        Ok(verdict)
+        Ok(jobs.verdict())
     }
 }
 
