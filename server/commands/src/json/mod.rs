@@ -271,9 +271,7 @@ fn check_number_arrays(root: Json<'_>, ways: &Ways, rules: &Rules) -> CommandRes
 
 /// Checks a path for a search index.
 pub(crate) fn check_path(ctx: &WriteContext<'_, '_>, path: &[u8]) -> CommandResult {
-    let mut rules = Rules::of_search(ctx.txn.level());
-    rules.is_copied = ctx.txn.suspends_expiry();
-    path::Path::parse(path, &rules).map(drop)
+    path::Path::parse(path, &Rules::of_search(ctx.txn.level())).map(drop)
 }
 
 /// Calls `visit` with each match of a path, for a search index. Returns the fuel used, or `None` if `max_steps` were too few.
@@ -287,8 +285,6 @@ pub(crate) fn for_each_match<'d>(
     mut visit: impl FnMut(Json<'d>) -> CommandResult,
 ) -> CommandResult<Option<usize>> {
     let mut rules = Rules::of_search(level);
-    // An index from before the level may have a name that ends with a tilde.
-    rules.is_copied = true;
     // Otherwise the limits of all paths come first, and more fuel would not help.
     let is_limited = max_steps < meter::FREE_SEARCH_STEPS + path::budget(root);
     if is_limited {
