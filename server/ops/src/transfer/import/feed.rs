@@ -442,7 +442,7 @@ impl ImportReader {
     fn suggestion(&mut self, key: &[u8], (text, score, payload): &DecodedSuggestion) -> Option<()> {
         const ADD: &[u8] = b"FT.SUGADD";
         if *score == 0.0 {
-            // Only INCR leads to this score.
+            // Below level 17, only INCR leads to this score.
             self.grow(key, ADD, &[text, b"1", b"PAYLOAD", payload])?;
             return self.grow(key, ADD, &[text, b"-1", b"INCR"]);
         }
