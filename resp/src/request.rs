@@ -217,6 +217,14 @@ impl RequestParser {
         end.saturating_sub(buf_len).max(1)
     }
 
+    /// The announced length of the argument that is arriving, or 0 between arguments.
+    pub fn argument_len(&self) -> usize {
+        match self.expect {
+            Expect::Start | Expect::BulkHeader => 0,
+            Expect::Bulk(len) => len,
+        }
+    }
+
     /// The arguments of the incomplete request whose length is not known yet.
     pub fn unknown_args(&self) -> usize {
         match self.expect {

@@ -211,9 +211,28 @@ impl Pipeline {
     /// Gives back the room of earlier requests, before the connection waits for a permit.
     pub fn shrink(&mut self) {
         if self.held_bytes > KEEP_BYTES.max(2 * self.buffer.len()) {
-            self.buffer = BytesMut::from(&self.buffer[..]);
-            allocator::note_freed(std::mem::take(&mut self.held_bytes));
+            self.reallocate(self.buffer.len());
         }
+    }
+
+    /// Ends the buffer where a large argument ends, because doubling could leave half of it unused. Returns false unless the argument is
+    /// most of the request and half of it has arrived: copying stays linear, and a client cannot claim much more memory than it has sent.
+    fn fit_to_large_argument(&mut self) -> bool {
+        let length = self.buffer.len();
+        let needed = self.parser.needed(length);
+        let fits = needed <= length && self.parser.argument_len() >= KEEP_BYTES.max(length / 2);
+        if fits && self.buffer.capacity() != length + needed {
+            self.reallocate(length + needed);
+        }
+        fits
+    }
+
+    /// Moves the received bytes into a new buffer of this capacity.
+    fn reallocate(&mut self, capacity: usize) {
+        let mut buffer = BytesMut::with_capacity(capacity);
+        buffer.extend_from_slice(&self.buffer);
+        self.buffer = buffer;
+        allocator::note_freed(std::mem::replace(&mut self.held_bytes, capacity));
     }
 
     /// Keeps the permit for the incomplete request.
@@ -253,7 +272,7 @@ impl Pipeline {
             true => READ_BYTES,
             false => READ_BYTES.min(needed),
         };
-        if self.buffer.capacity() - self.buffer.len() < least {
+        if self.buffer.capacity() - self.buffer.len() < least && !self.fit_to_large_argument() {
             self.buffer
                 .reserve(needed.clamp(READ_BYTES, MAX_RESERVE_BYTES));
         }
@@ -365,7 +384,9 @@ impl Pipeline {
             // An incomplete request that is large needs a permit of its own size.
             (self.has_read_on, self.admitted_at) = (false, None);
             *self.permit.get_mut() = None;
-            self.shrink();
+            if !self.fit_to_large_argument() {
+                self.shrink();
+            }
         }
         has_more
     }
@@ -497,17 +518,30 @@ mod tests {
 
     #[tokio::test]
     async fn a_large_request_takes_little_more_than_its_bytes() {
-        let mut pipeline = Pipeline::new(Limits::default());
-        let request = format!("*2\r\n$4\r\nECHO\r\n$300000\r\n{}", "v".repeat(300_000));
-        for mut part in request.as_bytes().chunks(7_000) {
-            while !part.is_empty() {
-                pipeline.receive(&mut part).await.expect("bytes");
-                pipeline.parse(usize::MAX).expect("well-formed");
-                pipeline.finish();
+        let room = Arc::new(Semaphore::new(2));
+        for length in [128 << 10, 300_000, 1 << 20, 3 << 20] {
+            let request = format!("*2\r\n$4\r\nECHO\r\n${length}\r\n{}", "v".repeat(length));
+            for part_bytes in [7_000, 100_000, request.len()] {
+                let mut pipeline = Pipeline::new(Limits::default());
+                for mut part in request.as_bytes().chunks(part_bytes) {
+                    while !part.is_empty() {
+                        pipeline.receive(&mut part).await.expect("bytes");
+                        if pipeline.may_read_on() {
+                            let permit = Arc::clone(&room).try_acquire_owned();
+                            pipeline.read_on(&mut part, permit.expect("there is room"));
+                        }
+                        pipeline.parse(usize::MAX).expect("well-formed");
+                        pipeline.finish();
+                    }
+                }
+                let spare = pipeline.capacity() - pipeline.buffered();
+                assert_eq!(
+                    spare,
+                    "\r\n".len(),
+                    "{length} bytes in parts of {part_bytes}"
+                );
             }
         }
-        let spare = pipeline.capacity() - pipeline.buffered();
-        assert!(spare < READ_BYTES, "{spare}");
     }
 
     #[tokio::test]
