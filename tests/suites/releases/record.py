@@ -10,17 +10,25 @@ from check import EXPECTED, directories, start
 from contents import describe, raw_client
 from nodes import arguments, until
 
-# A checkpoint runs in the background. If it takes longer than this, the archive only tests less.
-CHECKPOINT_SECONDS = 2
+# The nodes make no checkpoint of their own accord, so the last writes are only in the log when they are killed.
+RARE_CHECKPOINTS = ["--checkpoint-size", "4gb", "--checkpoint-interval-ms", 3_600_000]
+
+
+def checkpoint(client):
+    applied = client.info("raft")["raft_applied_index"]
+    client.execute_command(*fill.CHECKPOINT)
+    until("the checkpoint is written", lambda: client.info("raft")["raft_checkpoint_index"] >= applied)
+    until("all Regions have written theirs", lambda: not client.info("persistence")["checkpoint_in_progress"])
 
 
 def write(cluster):
     pipeline = raw_client(cluster.ports[0]).pipeline(transaction=False)
     for command in fill.commands():
-        pipeline.execute_command(*command)
         if command == fill.CHECKPOINT:
             pipeline.execute()
-            time.sleep(CHECKPOINT_SECONDS)
+            checkpoint(cluster.nodes[0].client)
+        else:
+            pipeline.execute_command(*command)
     pipeline.execute()
 
 
@@ -36,7 +44,7 @@ def record(given, layout, folder):
     work.mkdir()
     backups = {"killed": "backups", "sharded": "sharded-backups"}.get(layout)
     options = ["--backup-url", folder / backups, "--backup-log-interval", 1] if backups else []
-    with start(given, layout, work, *options) as cluster:
+    with start(given, layout, work, *RARE_CHECKPOINTS, *options) as cluster:
         cluster.wait_until_ready()
         if layout in ("sharded", "placed"):
             cluster.shard("ON")
@@ -45,6 +53,9 @@ def record(given, layout, folder):
         contents = describe(cluster.ports[0])
         if backups:
             wait_for_upload(cluster)
+        if layout == "killed":
+            raft = cluster.nodes[0].client.info("raft")
+            assert raft["raft_checkpoint_index"] < raft["raft_applied_index"], "nothing is left in the log to be executed again"
         if layout == "sharded":
             # The nodes are killed in the middle of a move.
             cluster.shard("MOVE", "0-8191", max(row["id"] for row in cluster.nodes[0].regions()))
