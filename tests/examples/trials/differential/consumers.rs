@@ -53,12 +53,16 @@ fn same_entries(ours: &Frame, theirs: &Frame) -> bool {
 /// By name, because the newer fields come last here.
 fn same_fields(ours: &Frame, theirs: &Frame) -> bool {
     let (ours, theirs) = (fields(ours), fields(theirs));
+    let has_deletions =
+        (theirs.get(&b"max-deleted-entry-id"[..])).is_some_and(|id| id.as_bytes() != Some(b"0-0"));
     let is_same = |(name, theirs): (&&[u8], &&Frame)| {
         ours.get(name).is_some_and(|ours| match *name {
             // Of Redis's own index.
             b"radix-tree-nodes" => true,
             // A trim by MINID leaves an empty node there if the node's last entry was deleted before.
-            b"radix-tree-keys" if ours.as_integer().map(|it| it + 1) == theirs.as_integer() => true,
+            b"radix-tree-keys" if ours.as_integer().map(|it| it + 1) == theirs.as_integer() => {
+                has_deletions
+            }
             // Valkey counts as Redis 7.2 does: wrongly after some trims and deletions, and beyond the entries that were added.
             b"entries-read" | b"lag" if other() == Other::Valkey => true,
             name if TIMES.contains(&name) => is_about(ours, theirs),
