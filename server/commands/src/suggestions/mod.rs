@@ -120,7 +120,17 @@ fn add(ctx: &mut WriteContext<'_, '_>, args: &mut Args<'_>, out: &mut Writer<'_>
     Ok(())
 }
 
-/// The command itself, unless an older replica would ignore it. Such a replica reaches a score of 0 only through an increment.
+/// The FT.SUGADD commands that store a suggestion on a server of any version. `send` gets the arguments that follow the text of each.
+pub fn add_on_any_version(score: f32, payload: &[u8], mut send: impl FnMut(&[&[u8]])) {
+    if score != 0.0 {
+        return send(&[f64::from(score).to_string().as_bytes(), b"PAYLOAD", payload]);
+    }
+    // Below level 17, and before Redis 8.10, only an increment leads to this score.
+    send(&[b"1", b"PAYLOAD", payload]);
+    send(&[b"-1", b"INCR"]);
+}
+
+/// The command itself, unless an older replica would ignore it.
 fn effects_of_add(
     write: &Write<'_>,
     txn: &mut Txn<'_>,
@@ -135,14 +145,7 @@ fn effects_of_add(
     let mut add = |rest: &[&[u8]]| effects.push(db, &[&[name, key, text], rest].concat());
     match object.as_ref().and_then(|it| it.suggestions()?.get(text)) {
         None => add(&write.args[3..]),
-        Some(stored) if stored.score == 0.0 => {
-            add(&[b"1", b"PAYLOAD", stored.payload]);
-            add(&[b"-1", b"INCR"]);
-        }
-        Some(stored) => {
-            let score = stored.score.to_string();
-            add(&[score.as_bytes(), b"PAYLOAD", stored.payload]);
-        }
+        Some(stored) => add_on_any_version(stored.score, stored.payload, add),
     }
     Ok(())
 }

@@ -5,6 +5,7 @@ use std::io::BufRead;
 
 use anyhow::bail;
 use bytes::BytesMut;
+use commands::suggestions::add_on_any_version;
 use keyspace::dataset::Object;
 use keyspace::rdb::file::{FileKey, FilePart, FileReader};
 use keyspace::rdb::{self, ExpiringField, Value};
@@ -440,14 +441,11 @@ impl ImportReader {
     }
 
     fn suggestion(&mut self, key: &[u8], (text, score, payload): &DecodedSuggestion) -> Option<()> {
-        const ADD: &[u8] = b"FT.SUGADD";
-        if *score == 0.0 {
-            // Below level 17, only INCR leads to this score.
-            self.grow(key, ADD, &[text, b"1", b"PAYLOAD", payload])?;
-            return self.grow(key, ADD, &[text, b"-1", b"INCR"]);
-        }
-        let score = f64::from(*score).to_string();
-        self.grow(key, ADD, &[text, score.as_bytes(), b"PAYLOAD", payload])
+        add_on_any_version(*score, payload, |rest| {
+            self.batch
+                .push(&[&[b"FT.SUGADD", key, text], rest].concat());
+        });
+        self.hand_over_if_full(true)
     }
 
     /// A large stream. Everything but the entries goes first, as a payload, because no command sets when consumers were seen or which
