@@ -92,6 +92,10 @@ adapt_tests() {
     # maxmemory limits the data only, and eviction follows the write that exceeds it.
     adapt unit/maxmemory 's/\[s used_memory\]/[limited_memory]/' 's/^\( *\)r flushall$/\1empty_database/' \
         's/assert \({\[limited_memory\] <\)/assert_soon \1/' 's/# make sure some eviction happened/assert_soon {[s evicted_keys] > 0}/'
+    # A sharded server reads from its clients in several threads, so CLIENT LIST may overtake what another client has sent.
+    # shellcheck disable=SC2016 # They are variables of Tcl.
+    adapt unit/client-eviction \
+        's/set client_mem .client_field client-$i /incr sent [expr $clients_per_size * $size]; assert_soon {[clients_sum qbuf] >= $sent}; &/'
     # These write a million times to measure mem_clients_slaves, which is 0: replicas share one backlog. Skipping them takes minutes.
     adapt unit/maxmemory '/^test_slave_buffers /d'
     # A replica counts for min-replicas-to-write from its first acknowledgement on.
