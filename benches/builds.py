@@ -27,6 +27,8 @@ ROWS = (
     ("GET", "-t get", 16, 400_000),
     ("SET", "-t set", 1, 30_000),
     ("SET", "-t set", 16, 200_000),
+    ("SET of 100 KB", "-t set -d 100000 -r 50", 16, 1_600),
+    ("SET of 300 KB", "-t set -d 300000 -r 50", 1, 500),
     ("PUBLISH", "publish channel message", 1, 40_000),
     ("PUBLISH", "publish channel message", 16, 400_000),
     ("MSET", "-t mset", 1, 20_000),
