@@ -28,7 +28,7 @@ fuzz_target!(|input: &[u8]| {
             assert!(root.at(way) == Some(value));
             Ok(())
         }),
-        Query::Projection(_) => query.for_each(root, &rules, |value| {
+        Query::Projection(_) | Query::Either(..) => query.for_each(root, &rules, |value| {
             assert!(!matches!(value.shape(), Shape::Number(Number::Float(it)) if !it.is_finite()));
             assert!(JsonValue::parse(&json::text(value), None).is_ok());
             Ok(())
