@@ -28,6 +28,10 @@ const FIRST_BYTES: usize = 64;
 /// Most room that is reserved at once for a large argument, whatever length it announces.
 const MAX_RESERVE_BYTES: usize = 1 << 20;
 
+/// The room for each argument that follows a large one, such as `EX 10`, and the most room for all of them.
+const OPTION_BYTES: usize = 32;
+const MAX_OPTIONS_BYTES: usize = 512;
+
 /// The most parsed requests whose memory is reused in the next round. The rest is freed.
 const KEEP_REQUESTS: usize = 256;
 
@@ -215,14 +219,20 @@ impl Pipeline {
         }
     }
 
-    /// Ends the buffer where a large argument ends, because doubling could leave half of it unused. Returns false unless the argument is
+    /// The bytes that the incomplete request still needs, with room for a few short arguments at its end.
+    fn wanted_bytes(&self) -> usize {
+        let options = self.parser.unknown_args().saturating_mul(OPTION_BYTES);
+        let needed = self.parser.needed(self.buffer.len());
+        needed.saturating_add(options.min(MAX_OPTIONS_BYTES))
+    }
+
+    /// Ends the buffer just after a large argument, because doubling could leave half of it unused. Returns false unless the argument is
     /// most of the request and half of it has arrived: copying stays linear, and a client cannot claim much more memory than it has sent.
     fn fit_to_large_argument(&mut self) -> bool {
-        let length = self.buffer.len();
-        let needed = self.parser.needed(length);
-        let fits = needed <= length && self.parser.argument_len() >= KEEP_BYTES.max(length / 2);
-        if fits && self.buffer.capacity() != length + needed {
-            self.reallocate(length + needed);
+        let (length, wanted) = (self.buffer.len(), self.wanted_bytes());
+        let fits = wanted <= length && self.parser.argument_len() >= KEEP_BYTES.max(length / 2);
+        if fits && self.buffer.capacity() != length + wanted {
+            self.reallocate(length + wanted);
         }
         fits
     }
@@ -274,7 +284,7 @@ impl Pipeline {
         };
         if self.buffer.capacity() - self.buffer.len() < least && !self.fit_to_large_argument() {
             self.buffer
-                .reserve(needed.clamp(READ_BYTES, MAX_RESERVE_BYTES));
+                .reserve(self.wanted_bytes().clamp(READ_BYTES, MAX_RESERVE_BYTES));
         }
         self.held_bytes = self.held_bytes.max(self.buffer.capacity());
         &mut self.buffer
@@ -516,31 +526,47 @@ mod tests {
         }
     }
 
+    /// The unused bytes of the buffer after an incomplete request has arrived, for several sizes of its parts.
+    async fn spare_bytes(request: &str) -> Vec<usize> {
+        let (room, mut spare) = (Arc::new(Semaphore::new(2)), Vec::new());
+        for part_bytes in [7_000, 100_000, request.len()] {
+            let mut pipeline = Pipeline::new(Limits::default());
+            for mut part in request.as_bytes().chunks(part_bytes) {
+                while !part.is_empty() {
+                    pipeline.receive(&mut part).await.expect("bytes");
+                    if pipeline.may_read_on() {
+                        let permit = Arc::clone(&room).try_acquire_owned();
+                        pipeline.read_on(&mut part, permit.expect("there is room"));
+                    }
+                    pipeline.parse(usize::MAX).expect("well-formed");
+                    pipeline.finish();
+                }
+            }
+            spare.push(pipeline.capacity() - pipeline.buffered());
+        }
+        spare
+    }
+
     #[tokio::test]
     async fn a_large_request_takes_little_more_than_its_bytes() {
-        let room = Arc::new(Semaphore::new(2));
         for length in [128 << 10, 300_000, 1 << 20, 3 << 20] {
             let request = format!("*2\r\n$4\r\nECHO\r\n${length}\r\n{}", "v".repeat(length));
-            for part_bytes in [7_000, 100_000, request.len()] {
-                let mut pipeline = Pipeline::new(Limits::default());
-                for mut part in request.as_bytes().chunks(part_bytes) {
-                    while !part.is_empty() {
-                        pipeline.receive(&mut part).await.expect("bytes");
-                        if pipeline.may_read_on() {
-                            let permit = Arc::clone(&room).try_acquire_owned();
-                            pipeline.read_on(&mut part, permit.expect("there is room"));
-                        }
-                        pipeline.parse(usize::MAX).expect("well-formed");
-                        pipeline.finish();
-                    }
-                }
-                let spare = pipeline.capacity() - pipeline.buffered();
-                assert_eq!(
-                    spare,
-                    "\r\n".len(),
-                    "{length} bytes in parts of {part_bytes}"
-                );
-            }
+            assert_eq!(spare_bytes(&request).await, ["\r\n".len(); 3], "{length}");
+        }
+    }
+
+    #[tokio::test]
+    async fn options_after_a_large_value_do_not_double_the_buffer() {
+        for length in [300_000, 1 << 20, 3 << 20] {
+            let value = "v".repeat(length);
+            let request = format!(
+                "*5\r\n$3\r\nSET\r\n$1\r\nk\r\n${length}\r\n{value}\r\n$2\r\nEX\r\n$4\r\n3600"
+            );
+            let spare = spare_bytes(&request).await;
+            assert!(
+                spare.iter().all(|it| *it < READ_BYTES),
+                "{length}: {spare:?}"
+            );
         }
     }
 
