@@ -188,10 +188,15 @@ balancer_survives_kill() {
 # tells the balancer, which must then disconnect the node's clients.
 balancer_drops_unready_node() {
     local last=10.0.0.${SURVIVORS[1]} connection reply
-    until [ "${reply:-}" = "$last" ]; do
+    # A check during the election can take the node out of service for seconds.
+    while true; do
         exec {connection}<>"/dev/tcp/$1/6379"
         printf 'AUTH %s\r\nCLIENT INFO\r\n' "$password" >&"$connection"
         reply=$(sed -n 's/.* laddr=\([0-9.]*\):.*/\1/;T;p;q' <&"$connection")
+        [ "$reply" != "$last" ] || break
+        # HAProxy accepts only a few hundred connections here.
+        exec {connection}>&-
+        sleep 0.05
     done
     crash "${SURVIVORS[0]}"
     timeout 20 cat <&"$connection"
