@@ -92,7 +92,7 @@ adapt_tests() {
     # maxmemory limits the data only, and eviction follows the write that exceeds it.
     adapt unit/maxmemory 's/\[s used_memory\]/[limited_memory]/' 's/^\( *\)r flushall$/\1empty_database/' \
         's/assert \({\[limited_memory\] <\)/assert_soon \1/' 's/# make sure some eviction happened/assert_soon {[s evicted_keys] > 0}/'
-    # A sharded server reads from its clients in several threads, so CLIENT LIST may overtake what another client has sent.
+    # CLIENT LIST may overtake what another client has sent, because the server reads from its connections in no fixed order.
     # shellcheck disable=SC2016 # They are variables of Tcl.
     adapt unit/client-eviction \
         's/set client_mem .client_field client-$i /incr sent [expr $clients_per_size * $size]; assert_soon {[clients_sum qbuf] >= $sent}; &/'
