@@ -28,6 +28,7 @@ ROWS = (
     ("SET", "-t set", 1, 30_000),
     ("SET", "-t set", 16, 200_000),
     ("SET of 100 KB", "-t set -d 100000 -r 50", 16, 1_600),
+    ("SET of 100 KB with an expiry", f"-r 50 set key:{NUMBER} {'x' * 100_000} ex 3600", 16, 1_600),
     ("SET of 300 KB", "-t set -d 300000 -r 50", 1, 500),
     ("PUBLISH", "publish channel message", 1, 40_000),
     ("PUBLISH", "publish channel message", 16, 400_000),
