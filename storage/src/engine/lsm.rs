@@ -394,12 +394,15 @@ impl LsmEngine {
         }
     }
 
-    /// Times the first read, which has to seek.
+    /// Counts and times the first read, which has to seek.
     fn timed_scan(&self, mut scan: Scan<'static>) -> Scan<'_> {
         let mut has_begun = false;
         Box::new(std::iter::from_fn(move || {
             if std::mem::replace(&mut has_begun, true) {
                 return scan.next();
+            }
+            if let Some(compactor) = &self.compactor {
+                compactor.count_scan();
             }
             let mut first = None;
             self.timed(&mut || first = scan.next());
@@ -506,7 +509,7 @@ impl Drop for LsmEngine {
 impl Reader for LsmEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         if let Some(compactor) = &self.compactor {
-            compactor.count_read();
+            compactor.count_lookup();
         }
         let mut found = Ok(None);
         self.timed(&mut || found = self.reads.track(|| self.keyspace.get(key)));
