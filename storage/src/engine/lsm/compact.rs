@@ -47,10 +47,12 @@ const WAITING_BYTES: u64 = 128 << 20;
 const LONGEST_WAIT: Duration = Duration::from_millis(500);
 /// A lookup checks a filter in each run. That takes as long as compacting this many bytes, if the disk limits the compaction to 200 MB/s.
 const BYTES_PER_FILTER_CHECK: u64 = 64;
-/// No filter helps a scan, so it reads a block from each run. That takes at least as long as compacting the block.
-const BYTES_PER_SEEK: u64 = 4 << 10;
-/// Each time the cost of reads has grown by this much, the thread checks whether they are worth a compaction.
-const READ_COST_PER_CHECK: u64 = 2 << 20;
+/// No filter helps a scan, so it reads a block from each run. A gp3 volume transfers about this many bytes in the time of one request.
+/// A cached block costs far less, so scans only end a postponement: they never start a compaction of fewer than `L0_TABLES` runs.
+const BYTES_PER_SEEK: u64 = 32 << 10;
+/// After this many lookups, or this many scans, the thread checks whether they are worth a compaction.
+const LOOKUPS_PER_CHECK: u64 = 1 << 15;
+const SCANS_PER_CHECK: u64 = 1 << 9;
 /// After a failure the thread waits for one, two, four … of these intervals, or as many requests.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const MOST_WAITS: u32 = 64;
@@ -78,8 +80,10 @@ pub(super) struct CompactionState {
     is_behind: AtomicBool,
     /// Held during a compaction.
     compacting: Mutex<()>,
-    /// What the reads since the last compaction of the first level have cost in each run, as the bytes that compact in the same time.
-    read_cost: AtomicU64,
+    /// The lookups since the first level was last compacted.
+    lookups: AtomicU64,
+    /// The scans since then.
+    scans: AtomicU64,
     /// The bytes of the live pairs, as the last ingestion has known them. 0 once a reclaim has used them.
     pub(super) live_bytes: AtomicU64,
     /// The size of the tables after the last reclaim, if that freed little. A view may hold dead pairs for long.
@@ -221,18 +225,17 @@ impl Compactor {
     /// Notes a lookup.
     #[inline]
     pub(super) fn count_lookup(&self) {
-        self.add_read_cost(BYTES_PER_FILTER_CHECK);
+        self.count_read(&self.state.lookups, LOOKUPS_PER_CHECK);
     }
 
     /// Notes a scan.
     pub(super) fn count_scan(&self) {
-        self.add_read_cost(BYTES_PER_SEEK);
+        self.count_read(&self.state.scans, SCANS_PER_CHECK);
     }
 
     #[inline]
-    fn add_read_cost(&self, bytes: u64) {
-        let before = self.state.read_cost.fetch_add(bytes, Ordering::Relaxed);
-        if before % READ_COST_PER_CHECK + bytes >= READ_COST_PER_CHECK {
+    fn count_read(&self, reads: &AtomicU64, reads_per_check: u64) {
+        if (reads.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(reads_per_check) {
             self.request(CompactionRequest::Level);
         }
     }
@@ -366,9 +369,15 @@ impl CompactionWorker {
         let levels = version.iter_levels().map(|level| level.size());
         let first_two: u64 = levels.filter(|bytes| *bytes > 0).take(2).sum();
         let (runs, first_bytes) = (version.l0().run_count(), version.l0().size());
-        // Once the reads have spent on the runs what their compaction takes, it is likely to pay.
-        let read_cost = self.state.read_cost.load(Ordering::Relaxed) * runs as u64;
-        let pays_for_reads = read_cost > first_two.max(reclaim::TABLE_BYTES);
+        // A compaction is likely to pay once reads have spent as much time on the runs as it takes.
+        let pays_for = |reads: &AtomicU64, bytes_per_run: u64| {
+            let cost = reads
+                .load(Ordering::Relaxed)
+                .saturating_mul(bytes_per_run * runs as u64);
+            cost > first_two.max(reclaim::TABLE_BYTES)
+        };
+        let pays_for_lookups = pays_for(&self.state.lookups, BYTES_PER_FILTER_CHECK);
+        let pays_for_reads = pays_for_lookups || pays_for(&self.state.scans, BYTES_PER_SEEK);
         // All runs overlap the whole next level, which a compaction rewrites. It gains little while that level is larger than they are.
         let is_too_small = first_bytes < POSTPONED_BYTES
             && (self.state.is_seldom_read.load(Ordering::Relaxed)
@@ -383,7 +392,7 @@ impl CompactionWorker {
         if runs < MANY_RUNS && self.space.should_delay_compaction(first_two) {
             return Ok(());
         }
-        let is_much_read = pays_for_reads && (2..usize::from(L0_TABLES)).contains(&runs);
+        let is_much_read = pays_for_lookups && (2..usize::from(L0_TABLES)).contains(&runs);
         let next_level = (0..)
             .zip(version.iter_levels())
             .skip(1)
@@ -396,7 +405,8 @@ impl CompactionWorker {
         drop(version);
         self.run_one(|seqno| self.keyspace.tree.compact(strategy, seqno))?;
         if is_much_read || !(2..usize::from(L0_TABLES)).contains(&runs) {
-            self.state.read_cost.store(0, Ordering::Relaxed);
+            self.state.lookups.store(0, Ordering::Relaxed);
+            self.state.scans.store(0, Ordering::Relaxed);
         }
         Ok(())
     }
@@ -527,25 +537,22 @@ mod tests {
     }
 
     #[test]
-    fn many_scans_cause_a_compaction_of_few_runs_and_of_postponed_ones() {
-        for count in [3, u32::from(L0_TABLES) + 4] {
-            let dir = tempfile::tempdir().unwrap();
-            let engine = LsmEngine::open(dir.path(), LsmOptions::kv()).unwrap();
-            // The next level is larger than the runs, so their compaction is postponed.
-            let mut records = (0..50_000).map(|n| (format!("b {n:05}").into(), Some("v".into())));
-            engine.ingest(&mut records).unwrap();
-            assert!(comes(|| runs(&engine) == 0), "the first run is only moved");
-            for number in 0..count {
-                ingest(&engine, number).unwrap();
-            }
-            assert_eq!(runs(&engine), count as usize);
-            assert!(comes(|| {
-                for _ in 0..500 {
-                    assert_eq!(engine.scan(b"a", b"b").count(), 1);
-                }
-                runs(&engine) == 0
-            }));
+    fn many_scans_end_the_postponement_of_a_compaction() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = LsmEngine::open(dir.path(), LsmOptions::kv()).unwrap();
+        // The next level is larger than the runs, so their compaction is postponed.
+        let mut records = (0..50_000).map(|n| (format!("b {n:05}").into(), Some("v".into())));
+        engine.ingest(&mut records).unwrap();
+        assert!(comes(|| runs(&engine) == 0), "the first run is only moved");
+        let count = u32::from(L0_TABLES) + 4;
+        for number in 0..count {
+            ingest(&engine, number).unwrap();
         }
+        assert_eq!(runs(&engine), count as usize);
+        for _ in 0..SCANS_PER_CHECK {
+            assert_eq!(engine.scan(b"a", b"b").count(), 1);
+        }
+        assert!(comes(|| runs(&engine) == 0));
     }
 
     #[test]
