@@ -79,6 +79,8 @@ pub enum Refusal {
     TooLong(usize),
     /// This node is stopping.
     Stopping,
+    /// This node lags too far behind to route commands in a sharded cluster.
+    CatchingUp,
     /// Too many commands are waiting.
     Busy,
     /// A sharded cluster does not allow it: see [`state_machine::Reach`].
@@ -259,6 +261,7 @@ pub fn text(failure: &Failure) -> String {
             framing::MAX_BYTES
         ),
         Failure::Refused(Refusal::Stopping) => "CLUSTERDOWN This node is shutting down; the command was not executed".to_owned(),
+        Failure::Refused(Refusal::CatchingUp) => "TRYAGAIN This node is still catching up with the cluster; the command was not executed".to_owned(),
         Failure::Refused(Refusal::Busy) => "TRYAGAIN Too many commands are waiting; this one was not executed".to_owned(),
         Failure::Refused(Refusal::Held) => "TRYAGAIN A transaction across Regions holds a slot of the command for too long; it was not executed".to_owned(),
         Failure::Refused(Refusal::TooLargeToCross) => TOO_LARGE_TO_CROSS.to_owned(),

@@ -296,6 +296,9 @@ impl Regions {
                 event = async { Box::pin(self.next_rare_event(&sent, &listen)).await }, if has_rare => event,
             };
             if let Some(answer) = attempt.handle(event, self).break_value() {
+                if answer.as_ref().is_ok_and(|it| it.elsewhere.is_some()) && !self.is_sharded() {
+                    Box::pin(self.catch_up_with_sharding()).await?;
+                }
                 return answer;
             }
         }

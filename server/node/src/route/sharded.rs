@@ -12,9 +12,10 @@ use state_machine::{Call, Reach};
 use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::proto::command::RaftCmdResponse;
 use storage::shard::Slots;
+use tokio::time::timeout;
 
 use super::driver::{Sender, may_publish};
-use super::sender::{self, Destination, NodeView, Purpose, SlotRetry};
+use super::sender::{self, Destination, LONGEST_HOLD, NodeView, Purpose, SlotRetry};
 use super::split::{BatchSplit, RegionBatch, SplitAction};
 use super::{Regions, RouteResult, Target, catalog, is_of_some_commands, routed_command};
 use crate::region::batch::{CommandBatch, response_of};
@@ -142,6 +143,14 @@ impl Regions {
         self.wait_for_owners(retry.refused(self)?).await;
         retry.resume(self);
         Ok(())
+    }
+
+    /// After a refusal that has reached this node before the sharding itself: waits until its Root has caught up. A node that has just
+    /// joined is at feature level 0 until then, and would reject keys of several slots.
+    pub(super) async fn catch_up_with_sharding(&self) -> Result<(), Failure> {
+        let limit = self.election_hold() + LONGEST_HOLD;
+        let caught_up = timeout(limit, self.catch_up_in(&self.root)).await;
+        caught_up.unwrap_or(Err(Failure::Refused(Refusal::CatchingUp)))
     }
 
     /// Where a request with one command or transaction goes.

@@ -3,10 +3,15 @@
 use std::fs;
 use std::path::Path;
 use std::slice::from_ref;
+use std::thread;
 
+use rand::SeedableRng as _;
+use rand::distr::{Alphanumeric, SampleString as _};
+use rand_chacha::ChaCha8Rng;
 use rustix::process::Signal;
 use tests::process::{Client, Cluster, Server, until};
 
+use super::clients::pipe;
 use super::{say, shard, until_all_say};
 
 const SECRET: [&str; 2] = ["--cluster-secret", "secret of the tests"];
@@ -165,6 +170,44 @@ fn a_node_joins_all_regions_and_takes_them_over() {
     second.kill();
     second.start_again();
     count(&second, 3);
+}
+
+#[test]
+fn a_node_that_still_waits_for_its_snapshot_accepts_keys_of_several_slots() {
+    const CASES: [(&[&str], &str); 4] = [
+        (&["RPOPLPUSH a b"], "nil"),
+        (&["BLPOP a b 0.01"], "nil"),
+        (&["MULTI", "SET x 1", "SET y 1", "EXEC"], "[OK OK]"),
+        (&["EVAL return(redis.call('incr','c')) 1 a"], "1"),
+    ];
+    let dir = tempfile::tempdir().expect("a directory");
+    let first = sharded_node(&dir.path().join("first"));
+    answers(&first, "RAFT.SHARD PAUSE", "OK");
+    // The Root's snapshot includes this script, so it takes several seconds.
+    let comment = Alphanumeric.sample_string(&mut ChaCha8Rng::seed_from_u64(1), 2 << 20);
+    let digest = first
+        .client()
+        .text(&["SCRIPT", "LOAD", &format!("return 1 --{comment}")]);
+    assert_eq!(digest.len(), 40, "{digest}");
+    answers(
+        &first,
+        "CONFIG SET snapshot-max-bytes-per-second 256kb",
+        "OK",
+    );
+    let second = join(&dir.path().join("second"), &first);
+    thread::scope(|scope| {
+        for (lines, expected) in CASES {
+            let mut client = second.client();
+            scope.spawn(move || {
+                let reply = until("the node has caught up", || {
+                    pipe(&mut client, lines)
+                        .pop()
+                        .filter(|reply| !reply.contains("TRYAGAIN"))
+                });
+                assert_eq!(reply, expected, "{lines:?}");
+            });
+        }
+    });
 }
 
 #[test]
