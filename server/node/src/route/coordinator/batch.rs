@@ -484,11 +484,8 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
         let (running, began_ns) = (Arc::clone(&self.coordinator.running), self.began_ns);
         let requests: Arc<[_]> = self.members.iter().map(|it| it.request.clone()).collect();
         let work = move || {
-            let (began, mut run, mut outcomes) = (
-                Instant::now(),
-                machine.private_run(source, header)?,
-                Vec::new(),
-            );
+            let (mut run, mut outcomes) = (machine.private_run(source, header)?, Vec::new());
+            let mut first_ended = None;
             for (at, request) in requests.iter().enumerate() {
                 *running.lock() = Some(Running {
                     began_ns,
@@ -496,7 +493,9 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
                     at,
                 });
                 outcomes.push(run.execute(request)?);
-                if run.is_full() || began.elapsed() > run_time {
+                // The first transaction may have waited for remote reads of hot keys, which the others find in the cache.
+                let first_ended = first_ended.get_or_insert_with(Instant::now);
+                if run.is_full() || first_ended.elapsed() > run_time {
                     break;
                 }
             }

@@ -20,7 +20,7 @@ const PAGES_BYTES: usize = 1 << 20;
 
 /// A node's replicas, links, threads and time.
 pub trait CoordinatorNode {
-    /// A run takes no further transaction after this time.
+    /// A run takes no further transaction this long after the end of its first.
     const RUN_TIME: Duration;
 
     /// Its routes.
