@@ -559,3 +559,29 @@ fn the_status_names_slots_that_are_held_for_long_and_for_whom() {
             .then_some(())
     });
 }
+
+#[test]
+fn a_slow_first_transaction_does_not_end_its_batch() {
+    // All transactions of a batch see the same time, so only the first one is slow, as if it read a hot key from another node.
+    const SCRIPT: &str = "local now = table.concat(redis.call('time'))
+        if redis.call('getset', KEYS[1], now) ~= now then for _ = 1, 2e7 do end end
+        return redis.call('incr', KEYS[2])";
+    const CLIENTS: u64 = 8;
+    const ROUNDS: u64 = 4;
+    let cluster = three_regions(&[]);
+    thread::scope(|scope| {
+        for _ in 0..CLIENTS {
+            let mut client = cluster.nodes[0].client();
+            scope.spawn(move || {
+                for _ in 0..ROUNDS {
+                    let reply = client.call(&["EVAL", SCRIPT, "2", "a", "c"]);
+                    assert!(reply.expect("a reply").as_integer().is_some());
+                }
+            });
+        }
+    });
+    let transactions = sum_of(&cluster, "cross_region_transactions");
+    let batches = sum_of(&cluster, "cross_region_batches");
+    assert_eq!(transactions, CLIENTS * ROUNDS);
+    assert!(batches < transactions * 3 / 4, "{batches} batches");
+}
