@@ -166,6 +166,11 @@ need_newer_servers() {
     VALKEY9=${VALKEY9:-$CACHE/valkey9/env/bin/valkey-server}
 }
 
+# need_node: fails without Node.js. Debian's is too old, so it is not installed.
+need_node() {
+    command -v npm >/dev/null || fail "npm is missing: install Node.js 26 or later"
+}
+
 # need_node_clients: the packages of versions/package.json.
 need_node_clients() {
     need_npm ""
@@ -174,12 +179,11 @@ need_node_clients() {
 # need_npm PREFIX: installs the packages of versions/PREFIXpackage.json, and makes node look there.
 need_npm() {
     local folder=$CACHE/${1}node
-    need node nodejs
-    need npm npm
+    need_node
     pin "$folder" "${1}package-lock.json"
     [ -z "$1" ] || locked cp "$folder/${1}package-lock.json" "$folder/package-lock.json"
     locked cp "$PINS/${1}package.json" "$folder/package.json"
-    quietly locked once "$folder" npm ci --prefix "$folder" --no-audit --no-fund
+    quietly locked once "$folder" npm ci --engine-strict --prefix "$folder" --no-audit --no-fund
     export NODE_PATH=$folder/node_modules
 }
 

@@ -42,7 +42,7 @@ in_background() {
 
 # await_ready JOB: until its server accepts connections, or has ended.
 await_ready() {
-    while kill -0 "$1" 2>/dev/null && ! ss -Hltnp | grep -qE "pid=($1|$(pgrep -d "|" -P "$1")),"; do
+    while kill -0 "$1" 2>/dev/null && ! grep -qE "pid=($1|$(pgrep -d "|" -P "$1"))," <<<"$(ss -Hltnp)"; do
         sleep 0.02
     done
 }

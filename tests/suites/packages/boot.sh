@@ -3,7 +3,7 @@
 set -euo pipefail
 root=$1
 
-cp -r "$2" "$root/packages"
+cp -R "$2" "$root/packages"
 cp "$(dirname "$0")/operator.sh" "$root"
 cat >"$root/etc/systemd/system/operator.service" <<END
 [Unit]
