@@ -47,7 +47,7 @@ jobs:
     # In this image root has cargo, and RUSTUP_HOME and CARGO_HOME do not depend on HOME, which GitHub changes.
     container:
       # One version of Rust, because each new clippy has new lints.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # --privileged allows mounts and namespaces. The host's /dev has new loop devices and a large /dev/shm.
       # --init reaps orphans, which would otherwise look like running servers.
       # The kubelets of the suite kubernetes need the host's cgroup controllers.
@@ -61,7 +61,7 @@ jobs:
       # Debian's Node.js 18 is older than the client libraries support.
       - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
         with:
-          node-version: 24
+          node-version: 26
       # The suites install Redis 8 and Valkey 9 from conda-forge.
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
@@ -84,7 +84,7 @@ jobs:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 90
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init
     steps:
       - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
@@ -107,6 +107,7 @@ jobs:
       - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
           persist-credentials: false
+      - run: rustup default 1.100
       - run: cargo build --release --locked --bin tinykv-server
       - run: cargo test --locked -p tinykv-os -p tinykv-base -p tinykv-lua
       - run: cargo test --locked --test all commands::golden

@@ -57,7 +57,7 @@ jobs:
       contents: read
     container:
       # The same Rust as in ci.yml.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init
     steps:
       - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0

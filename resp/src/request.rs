@@ -46,7 +46,7 @@ impl Default for Limits {
 }
 
 /// The arguments of a command, its name first. With room for more than six, each move would be a call of `memcpy`.
-pub type Arguments<'a> = SmallVec<[&'a [u8]; 6]>;
+pub type Arguments<'a> = SmallVec<&'a [u8], 6>;
 
 /// The place of an argument, in the read buffer or in [`Request::scratch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub(crate) struct Span {
 }
 
 /// The spans of a request. Most fit inline, so a pipeline's requests are one block of memory.
-pub(crate) type Spans = SmallVec<[Span; 4]>;
+pub(crate) type Spans = SmallVec<Span, 4>;
 
 /// The arguments of one request, the command's name first, as spans of the buffer they were parsed from.
 ///

@@ -308,7 +308,7 @@ impl<'a> Writer<'a> {
         if !self.is_resp3() {
             return self.bulk(text);
         }
-        let mut prefix = [b' ', b' ', b' ', b':'];
+        let mut prefix = *b"   :";
         for (slot, byte) in prefix.iter_mut().take(3).zip(format.bytes()) {
             *slot = byte;
         }

@@ -25,31 +25,38 @@ macro_rules! id {
 
 id!(
     /// A Region: one Raft group that serves a set of slots. Never 0.
-    RegionId, u64
+    RegionId,
+    u64
 );
 id!(
     /// A Peer: a Region's replica on a node; the id that the `raft` crate knows. Never 0.
-    PeerId, u64
+    PeerId,
+    u64
 );
 id!(
     /// A node: one server process. Never 0.
-    StoreId, u64
+    StoreId,
+    u64
 );
 id!(
     /// A Raft term.
-    Term, u64
+    Term,
+    u64
 );
 id!(
     /// A position in the Raft log; the first entry has index 1.
-    LogIndex, u64
+    LogIndex,
+    u64
 );
 id!(
     /// One of the 16384 slots of Redis Cluster.
-    Slot, u16
+    Slot,
+    u16
 );
 id!(
     /// A logical database: 0 to 15 for SELECT, higher for staging.
-    DbIndex, u8
+    DbIndex,
+    u8
 );
 
 /// Number of slots, as Redis Cluster has.

@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 use crate::number::parse_i64;
 
 /// Databases among the arguments: the position and the number of each.
-pub type Named = SmallVec<[(usize, i32); 2]>;
+pub type Named = SmallVec<(usize, i32), 2>;
 
 /// Returns the error reply for these arguments (the name first), if they are refused.
 pub type RefusalFn = fn(&[&[u8]]) -> Option<&'static str>;
@@ -58,7 +58,7 @@ impl DbUse {
         // SWAPDB parses both numbers before it checks either.
         named: |args| {
             let both = at(args, 1).zip(at(args, 2));
-            both.map_or_else(Named::new, |both| Named::from_buf(both.into()))
+            both.map_or_else(Named::new, |both| Named::from(<[_; 2]>::from(both)))
         },
         scope: Scope::None,
         in_cluster: Some(|_| Some("ERR SWAPDB is not allowed in cluster mode")),

@@ -6,7 +6,7 @@
 
 use keyspace::dataset::{ElementNames, KeyNeed, Selection};
 use keyspace::types::{Drawn, Limits};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use storage::level;
 
 use super::args::Args;
@@ -15,7 +15,7 @@ use super::number::{parse_i64, parse_usize};
 use super::scan;
 
 /// The parts of collections that a command needs, key by key.
-pub type KeyNeeds<'a> = SmallVec<[KeyNeed<'a>; 1]>;
+pub type KeyNeeds<'a> = SmallVec<KeyNeed<'a>, 1>;
 
 /// Returns the parts that a command needs. `None`: the whole values at its keys.
 pub type NeedsFn = for<'a> fn(&[&'a [u8]], &Limits) -> Option<KeyNeeds<'a>>;
@@ -26,10 +26,10 @@ pub(super) fn at_key<'a>(
     selection: impl FnOnce(&[&'a [u8]]) -> Option<Selection<ElementNames<'a>>>,
 ) -> Option<KeyNeeds<'a>> {
     let (&key, rest) = args.get(1..)?.split_first()?;
-    Some(smallvec![KeyNeed {
+    Some(SmallVec::from([KeyNeed {
         key,
-        selection: selection(rest)?
-    }])
+        selection: selection(rest)?,
+    }]))
 }
 
 fn members<'a>(
@@ -52,7 +52,7 @@ pub(super) fn keys_themselves<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNe
 
 /// Like [`key_itself`], for the key after a subcommand's name.
 pub(super) fn key_of_subcommand<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    Some(smallvec![KeyNeed::new(args.get(2)?, [])])
+    Some(SmallVec::from([KeyNeed::new(args.get(2)?, [])]))
 }
 
 /// Only the size in bytes, of the key after a subcommand's name.
@@ -107,7 +107,7 @@ pub(super) fn member_of_two<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeed
         return None;
     };
     let of = |key| KeyNeed::new(key, members.iter().take(1).copied());
-    Some(smallvec![of(*from), of(*to)])
+    Some(SmallVec::from([of(*from), of(*to)]))
 }
 
 /// key … FIELDS numfields field [field ...]

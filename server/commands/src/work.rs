@@ -130,7 +130,7 @@ impl DataCommand {
         &self,
         args: &[&'a [u8]],
         limits: &Limits,
-    ) -> SmallVec<[SourceKey<'a>; 1]> {
+    ) -> SmallVec<SourceKey<'a>, 1> {
         if !self.may_need_all() {
             return SmallVec::new();
         }

@@ -210,9 +210,9 @@ extern "C-unwind" fn sha1_hex(lua: Stack) -> c_int {
     let text = lua.text(1).unwrap_or_default();
     lua.use_fuel(text.len() >> 2);
     let mut hex = [0; 40];
-    for (pair, byte) in hex.chunks_exact_mut(2).zip(Sha1::digest(text)) {
-        pair[0] = DIGITS[usize::from(byte >> 4)];
-        pair[1] = DIGITS[usize::from(byte & 15)];
+    for ([high, low], byte) in hex.as_chunks_mut().0.iter_mut().zip(Sha1::digest(text)) {
+        *high = DIGITS[usize::from(byte >> 4)];
+        *low = DIGITS[usize::from(byte & 15)];
     }
     lua.push(&hex);
     1

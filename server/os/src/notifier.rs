@@ -29,7 +29,7 @@ impl Notifier for Waker {
 
 /// Notifiers that are yet to be called, each once.
 #[derive(Default)]
-struct PendingNotifiers(SmallVec<[Arc<dyn Notifier>; 4]>);
+struct PendingNotifiers(SmallVec<Arc<dyn Notifier>, 4>);
 
 impl PendingNotifiers {
     fn add(&mut self, notifier: &Arc<impl Notifier>) {

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::store::{Doc, Item, blob};

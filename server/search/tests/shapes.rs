@@ -1,7 +1,7 @@
 //! GEOSHAPE: relations in the plane and on the earth, malformed shapes, and costs.
 
 use geo::{LineString, Polygon, Relate, Validation};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use search::{Error, Verb};
 

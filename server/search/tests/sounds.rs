@@ -1,7 +1,7 @@
 //! PHONETIC: words that sound alike.
 
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use search::Verb;
 

@@ -8,7 +8,6 @@ mod reload;
 mod start;
 mod stop;
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -242,7 +241,7 @@ async fn become_ready(
     settings: &Settings,
     left: &Left,
     addresses: Vec<SocketAddr>,
-) -> anyhow::Result<Infallible> {
+) -> anyhow::Result<!> {
     if shared.imports.progress().is_none() {
         if !settings.import.is_empty() {
             tracing::info!("{} was imported by an earlier start", settings.import);

@@ -528,7 +528,7 @@ impl EntryResponses<'_> {
 impl Execution<'_, '_> {
     /// Executes all commands in order, a window at a time. The data for a whole window is prefetched into the processor's caches.
     fn run(mut self, requests: &[Request]) -> storage::Result<()> {
-        let mut window: SmallVec<[DecodedCommand<'_>; WARM_KEYS]> = SmallVec::new();
+        let mut window: SmallVec<DecodedCommand<'_>, WARM_KEYS> = SmallVec::new();
         let mut current = 0;
         self.end_atomic_unit();
         for (number, request) in requests.iter().enumerate() {
@@ -606,7 +606,7 @@ impl Execution<'_, '_> {
     fn execute(
         &mut self,
         requests: &[Request],
-        window: &mut SmallVec<[DecodedCommand<'_>; WARM_KEYS]>,
+        window: &mut SmallVec<DecodedCommand<'_>, WARM_KEYS>,
         current: &mut usize,
     ) -> storage::Result<()> {
         if window.len() >= WARM_FROM {

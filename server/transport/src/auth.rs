@@ -6,7 +6,7 @@
 //! also covers the channel binding, so it cannot be relayed to another TLS connection.
 
 use bytes::{Buf, BufMut};
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac};
 use os::tls::ChannelBinding;
 use sha2::Sha256;
 use storage::ids::StoreId;

@@ -3,7 +3,7 @@
 //! The proof is `nonce:HMAC-SHA256`, both hexadecimal, over the nonce and the address that the node gives. It reveals no more to an
 //! eavesdropper than a link's handshake does.
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac};
 use sha2::Sha256;
 
 const LABEL: &[u8] = b"tinykv, proof of a node that joins\0";

@@ -452,7 +452,7 @@ impl Transport {
     }
 
     /// All nodes to which this one has a link, or is dialing one.
-    pub fn others(&self) -> SmallVec<[StoreId; 4]> {
+    pub fn others(&self) -> SmallVec<StoreId, 4> {
         let links = self.context.directory.all();
         links.iter().map(|links| links.remote.store).collect()
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raftstore::{ApplyReport, ApplyTask};
-use rand::Rng as _;
+use rand::RngExt as _;
 use storage::ids::{FIRST_REGION, LogIndex, StoreId};
 use storage::peer_storage::read::stored_entries;
 

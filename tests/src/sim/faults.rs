@@ -1,6 +1,6 @@
 //! Faults that tests inject into nodes, their clocks, their disks and the network.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use storage::ids::StoreId;
 use storage::level::Level;
 

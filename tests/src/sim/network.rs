@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use os::link_health::LinkHealth;
-use rand::Rng;
+use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 use storage::ids::StoreId;
 

@@ -17,7 +17,7 @@ use raftstore::{
     ApplyTask, DriverOptions, Lease, Peer, PeerConfig, ReadLeases, SharedLimits, SharedPriority,
     UpgradeHold,
 };
-use rand::Rng;
+use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 use state_machine::{Machine, PendingRequests};
 use storage::engine::memory::MemoryEngine;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use keyspace::dataset::ReceivedValues;
-use rand::Rng;
+use rand::RngExt as _;
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
 use storage::proto::command::{RaftMessage, SnapshotArrival};
 use storage::snapshot::{ReceivedSnapshot, SnapshotChunk, SnapshotReceiver, SnapshotSource};

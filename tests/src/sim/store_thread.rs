@@ -3,7 +3,7 @@
 use os::link_health::LinkHealth;
 use raftstore::DiskJob;
 use raftstore::clock::Now;
-use rand::Rng as _;
+use rand::RngExt as _;
 use storage::ids::StoreId;
 
 use super::process::Output;

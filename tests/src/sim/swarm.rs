@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rand::Rng;
+use rand::RngExt as _;
 use storage::engine::Durability;
 use storage::level::{self, Level};
 use storage::proto::command::MemberAction;

@@ -1,6 +1,6 @@
 //! Sorted sets that are only on disk answer all commands on order or on geo positions as in memory, without being loaded.
 
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tests::process::{Client, Server};
 

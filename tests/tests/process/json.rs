@@ -3,7 +3,7 @@
 use std::fs;
 
 use bytes::BytesMut;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use resp::encode_command;
 use serde_json::{Value, json};

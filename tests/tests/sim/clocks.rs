@@ -1,6 +1,6 @@
 //! Wall clocks that are wrong, in the simulated world: what becomes of the time by which keys expire.
 
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tests::sim::{Options, World};
 

@@ -1,6 +1,6 @@
 //! The leadership policy under partial partitions, slow networks and failed transfers. An election timeout is 300 ms here.
 
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tests::sim::{Client, Options, Outcome, World};
 

@@ -19,11 +19,7 @@ pub struct PasswordHash(Box<[u8]>);
 impl PasswordHash {
     /// Hashes a password.
     pub fn of(password: &[u8]) -> Self {
-        Self(
-            format!("{:x}", Sha256::digest(password))
-                .into_bytes()
-                .into(),
-        )
+        Self(hex::encode(Sha256::digest(password)).into_bytes().into())
     }
 
     fn parse(digits: &[u8]) -> Result<Self, Mistake> {

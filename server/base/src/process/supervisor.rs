@@ -2,7 +2,6 @@
 //! stops and restarts the unit if that report is late. A unit with `WatchdogSec` expects regular reports. The protocol is sd_notify(3): a
 //! datagram of lines, sent to the socket in `NOTIFY_SOCKET`. The crate `sd-notify` cannot reach a socket with an abstract name.
 
-use std::convert::Infallible;
 use std::env;
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -56,10 +55,7 @@ pub fn ready(settings: &Settings) {
 }
 
 /// Reports the progress of a start or stop, whenever `progress` returns a text. Drop the future when that work is done.
-pub async fn report_progress(
-    settings: &Settings,
-    progress: impl Fn() -> Option<String>,
-) -> Infallible {
+pub async fn report_progress(settings: &Settings, progress: impl Fn() -> Option<String>) -> ! {
     let mut interval = interval(PROGRESS_INTERVAL);
     loop {
         interval.tick().await;

@@ -7,7 +7,7 @@ use keyspace::dataset::{KeyNeed, SearchIndex, Txn, View};
 use keyspace::types::{Kind, Limits};
 use resp::Writer;
 use search::{Grammar, Schema};
-use smallvec::smallvec;
+use smallvec::SmallVec;
 use storage::level::REDIS_8_10;
 
 use super::{condition, covers, find, schema_of};
@@ -244,7 +244,7 @@ pub(super) fn cost(_: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
 pub(super) fn needs<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     let addition = Addition::parse(args).unwrap_or_default();
     let need = KeyNeed::new(args.get(2)?, addition.pairs.iter().map(|[field, _]| *field));
-    addition.condition.is_none().then(|| smallvec![need])
+    addition.condition.is_none().then(|| SmallVec::from([need]))
 }
 
 /// Redis replicas have no indexes, so they get DEL and HSET.

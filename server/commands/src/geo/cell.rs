@@ -189,8 +189,8 @@ impl Cell {
             let bits = self.bits & lane;
             match by {
                 // Ones fill the gaps between a coordinate's bits, so a carry reaches its next bit.
-                1 => (bits | others).wrapping_add(lane & lane.wrapping_neg()) & lane,
-                -1 => bits.wrapping_sub(lane & lane.wrapping_neg()) & lane,
+                1 => (bits | others).wrapping_add(lane.isolate_lowest_one()) & lane,
+                -1 => bits.wrapping_sub(lane.isolate_lowest_one()) & lane,
                 _ => bits,
             }
         };

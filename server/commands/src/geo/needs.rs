@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use keyspace::dataset::{ElementNames, KeyNeed, RankSelection, Search, Searched, Selection};
 use keyspace::types::Limits;
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::super::args::Args;
 use super::super::needs::{KeyNeeds, members_after_flags};
@@ -129,7 +129,7 @@ fn found<'a>(args: &[&'a [u8]], at: usize, command: Command) -> Option<KeyNeeds<
         // An error is returned only after the members named before it were looked up.
         None => Selection::Elements(named_in(args, &members)),
     };
-    Some(smallvec![KeyNeed { key, selection }])
+    Some(SmallVec::from([KeyNeed { key, selection }]))
 }
 
 /// Returns the arguments that equal one of `members`.

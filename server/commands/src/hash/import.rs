@@ -105,7 +105,7 @@ impl Fieldsets {
 
     /// The arguments of an `HIMPORT SET`, with the fields in place of the fieldset's name. An unknown fieldset has no fields.
     pub fn resolve<'a>(&'a self, args: &[&'a [u8]]) -> Arguments<'a> {
-        let mut resolved = Arguments::from_slice(args);
+        let mut resolved = Arguments::from(args);
         if let Some(fieldset) = resolved.get_mut(FIELDSET_POSITION) {
             *fieldset = self.get(fieldset).unwrap_or_default();
         }

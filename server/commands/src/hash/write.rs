@@ -111,7 +111,7 @@ pub(super) fn hdel(
 }
 
 /// Names of fields, for an event.
-pub(super) type Fields<'a> = smallvec::SmallVec<[&'a [u8]; 8]>;
+pub(super) type Fields<'a> = smallvec::SmallVec<&'a [u8], 8>;
 
 /// Sends the keyspace events for deleted fields, if there are any.
 pub(super) fn notify_deleted(

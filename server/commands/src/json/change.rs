@@ -110,7 +110,7 @@ pub(super) struct EachMatch<'a> {
 
 /// A result for each match; `None` where the type was wrong.
 pub(super) struct Results<R> {
-    pub(super) each: SmallVec<[Option<R>; 1]>,
+    pub(super) each: SmallVec<Option<R>, 1>,
     pub(super) is_legacy: bool,
     /// The ways to the first and the last match diverge in an array.
     pub(super) part_in_array: bool,
@@ -158,11 +158,11 @@ impl<'a> EachMatch<'a> {
         } = plan(ctx, self.rules, self.key, |root| {
             self.check(root.ok_or(NO_KEY)?, &decide)
         })?;
-        let mut order: SmallVec<[u32; 2]> = (0..ways.len() as u32).collect();
+        let mut order: SmallVec<u32, 2> = (0..ways.len() as u32).collect();
         if self.is_deepest_first() {
             order.sort_by_key(|nth| Reverse(ways.get(*nth as usize).len()));
         }
-        let mut each: SmallVec<[_; 1]> = order.iter().map(|_| None).collect();
+        let mut each: SmallVec<_, 1> = order.iter().map(|_| None).collect();
         edit(ctx, self.key, self.event, |editor| {
             for nth in order {
                 let way = ways.get(nth as usize);

@@ -107,7 +107,7 @@ impl Editor<'_, '_> {
         let Some(log) = &mut self.log else {
             return;
         };
-        let common = log.common_way.get_or_insert_with(|| Way::from_slice(way));
+        let common = log.common_way.get_or_insert_with(|| Way::from(way));
         common.truncate(path::common_len(common, way));
         let root = self.document.root();
         let max_bytes = root

@@ -28,7 +28,7 @@ pub(super) fn only_path<'a>(text: &'a [u8], rules: &Rules) -> CommandResult<Quer
 pub(super) struct Found<'d> {
     root: Json<'d>,
     path: &'d [u8],
-    kept: SmallVec<[Json<'d>; 2]>,
+    kept: SmallVec<Json<'d>, 2>,
     /// The values of a projection, in place of `kept`.
     computed: Vec<Item<'d>>,
     pub(super) count: usize,

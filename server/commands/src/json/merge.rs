@@ -71,7 +71,7 @@ impl Places<'_> {
             Self::New(target) => return target.store(editor, patch),
             Self::Apart(ways) => ways
                 .iter()
-                .for_each(|way| merge_at(editor, &mut Way::from_slice(way), patch)),
+                .for_each(|way| merge_at(editor, &mut Way::from(way), patch)),
             Self::Nested(ways) => {
                 for named in ways {
                     if let Some(mut way) = editor.at(&[]).and_then(|root| named.find(root)) {

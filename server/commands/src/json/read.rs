@@ -30,7 +30,7 @@ pub(super) struct Options<'a> {
     style: Style<'a>,
     format: Format,
     /// At least one.
-    pub(super) paths: SmallVec<[&'a [u8]; 2]>,
+    pub(super) paths: SmallVec<&'a [u8], 2>,
 }
 
 impl<'a> Options<'a> {
@@ -87,7 +87,7 @@ pub(super) fn get(
     if let Some(root) = object.json() {
         rules.meter.allow_for(root);
     }
-    let (mut matches, mut count) = (SmallVec::<[_; 1]>::new(), 0);
+    let (mut matches, mut count) = (SmallVec::<_, 1>::new(), 0);
     for text in &options.paths {
         let Some(found) = Found::of(ctx, rules, &object, (&Query::parse(text, rules)?, text))?
         else {

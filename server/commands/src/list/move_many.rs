@@ -3,7 +3,7 @@
 use keyspace::dataset::{KeyNeed, Selection, Txn};
 use keyspace::types::{Edit, End, Kind, Limits, List};
 use resp::{Frame, Writer};
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::{end, length, list, popped, pushed};
 use crate::args::{Args, QUICK_COUNT};
@@ -214,7 +214,7 @@ pub(super) fn needs<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
         key: args[2],
         selection: Selection::Add(request.to),
     };
-    Some(smallvec![source, destination])
+    Some(SmallVec::from([source, destination]))
 }
 
 /// A push and a pop, which replicas older than Redis 8.10 have. A list is never empty in between, so it keeps its expiry.

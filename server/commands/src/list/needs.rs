@@ -2,7 +2,7 @@
 
 use keyspace::dataset::{ElementNames, KeyNeed, Selection};
 use keyspace::types::{End, Limits};
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::super::needs::{KeyNeeds, at_each, at_key, nothing};
 use super::super::number::{parse_i64, parse_usize};
@@ -124,5 +124,5 @@ pub(super) fn moved<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
             min_len: 0,
         },
     };
-    Some(smallvec![from, to])
+    Some(SmallVec::from([from, to]))
 }

@@ -263,8 +263,8 @@ pub(super) fn msetnx(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let pairs = pairs(args, "msetnx")?;
-    for pair in pairs.chunks_exact(2) {
-        if ctx.txn.exists(pair[0])? {
+    for [key, _] in pairs.as_chunks().0 {
+        if ctx.txn.exists(key)? {
             out.integer(0);
             return Ok(());
         }
@@ -313,8 +313,8 @@ pub(super) fn msetex(
 fn put_all(ctx: &mut WriteContext<'_, '_>, pairs: &[&[u8]]) -> CommandResult {
     for pairs in pairs.chunks(2 * WARM_KEYS) {
         ctx.txn.warm(pairs.iter().step_by(2).copied());
-        for pair in pairs.chunks_exact(2) {
-            put(ctx, pair[0], pair[1], Expiry::Clear)?;
+        for [key, value] in pairs.as_chunks().0 {
+            put(ctx, key, value, Expiry::Clear)?;
         }
     }
     Ok(())

@@ -152,7 +152,7 @@ impl<'p, 'a> ArrayMut<'p, 'a> {
 
     /// Removes the elements within a span, leaf by leaf.
     pub(super) fn remove(&mut self, span: Span) -> CommandResult {
-        let (mut found, mut long) = (SmallVec::<[_; 1]>::new(), Vec::new());
+        let (mut found, mut long) = (SmallVec::<_, 1>::new(), Vec::new());
         self.read().leaves(span, &mut |page, leaf, positions| {
             for at in positions.clone().filter(|at| leaf.stored(*at).is_long()) {
                 long.push(leaf.index(at));

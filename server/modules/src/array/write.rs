@@ -104,7 +104,7 @@ pub(super) fn mset(
     let (key, (pairs, [])) = (args.bytes()?, args.rest().as_chunks()) else {
         return Err(CommandError::arity("armset"));
     };
-    let mut indexes = SmallVec::<[u64; 16]>::new();
+    let mut indexes = SmallVec::<u64, 16>::new();
     for [index, _] in pairs {
         indexes.push(parse::index(index)?);
     }

@@ -87,7 +87,7 @@ impl Set<'_> {
         self.meter.spend(ids.len() * self.header.shape.fuel())?;
         out.clear();
         for ids in ids.chunks(BATCH) {
-            let mut records = SmallVec::<[_; BATCH]>::new();
+            let mut records = SmallVec::<_, BATCH>::new();
             for id in ids {
                 let record = self.record(*id)?;
                 match records.len() < AHEAD {

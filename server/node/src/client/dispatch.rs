@@ -29,7 +29,7 @@ impl Passed<'_, '_> {
     #[inline]
     pub(super) fn name_only(&self) -> Self {
         Self {
-            args: RequestArgs::from_slice(&self.args[..1]),
+            args: RequestArgs::from(&self.args[..1]),
             ..*self
         }
     }
@@ -59,7 +59,7 @@ impl Passed<'_, '_> {
 }
 
 /// Consecutive data commands: nearly always one, or those of a pipeline.
-pub(super) type Row<'r, 'p> = SmallVec<[Passed<'r, 'p>; 1]>;
+pub(super) type Row<'r, 'p> = SmallVec<Passed<'r, 'p>, 1>;
 
 /// A request after the gates, by the way in which it runs.
 pub(crate) enum Dispatch<'r, 'p> {

@@ -9,7 +9,7 @@ use base::stats::BatchKind;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::DataHandler;
 use resp::Writer;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use storage::level::PUBLISHING_TRANSACTIONS;
 
 use super::dispatch::{Dispatch, gate};
@@ -107,8 +107,8 @@ impl PipelineRunner<'_> {
         args: &RequestArgs<'_>,
         at: usize,
     ) -> usize {
-        let mut ids: SmallVec<[usize; 1]> = smallvec![entry.id];
-        let mut messages: SmallVec<[PubSubMessage<'_>; 1]> = smallvec![message(entry, args)];
+        let mut ids: SmallVec<usize, 1> = SmallVec::from([entry.id]);
+        let mut messages: SmallVec<PubSubMessage<'_>, 1> = SmallVec::from([message(entry, args)]);
         let mut row = MessageRow::default();
         row.add(args);
         // A suppressed reply must be kept apart from the next one. And a client that is subscribed gets each message after its reply.

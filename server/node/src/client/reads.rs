@@ -39,7 +39,7 @@ impl<'c> PipelineRunner<'c> {
         mut at: usize,
         first: Passed<'c, 'c>,
     ) -> usize {
-        let (shared, mut reads): (_, Row<'c, 'c>) = (self.shared, Row::from_buf([first]));
+        let (shared, mut reads): (_, Row<'c, 'c>) = (self.shared, Row::from([first]));
         let Some(region) = shared.regions.of_call(reads[0].call()) else {
             return self.run_batch(at, &reads).await;
         };

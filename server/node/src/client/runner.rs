@@ -410,7 +410,7 @@ impl<'c> PipelineRunner<'c> {
         &self,
         from: usize,
         passed: &[Passed<'c, 'c>],
-        ids: &mut SmallVec<[usize; WARM_KEYS]>,
+        ids: &mut SmallVec<usize, WARM_KEYS>,
     ) -> (BatchBuilder, bool) {
         let shared = self.shared;
         let mut builder = BatchBuilder::on(shared, self.session, self.pipeline.len() - from);

@@ -4,7 +4,6 @@
 //! whose scheduled time has come. It also scans the records of the kv engine for the keys that the schedule does not have. The scan is
 //! slow, and speeds up where many keys have expired. A large hash stays on disk while its expired fields are removed in bounded batches.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -35,7 +34,7 @@ const RECORDS_PER_LOCK: usize = 256;
 const WORTH_ONE_IN: usize = 10;
 
 /// Removes expired cold keys, for as long as it is polled.
-pub async fn sweep(region: &Arc<Region>) -> Infallible {
+pub async fn sweep(region: &Arc<Region>) -> ! {
     let (mut scan, mut is_busy) = (Scan::default(), false);
     loop {
         beat::next(match region.machine.may_be_cold() {

@@ -241,7 +241,7 @@ pub(super) fn run_commands<D: Deref<Target = Dataset>>(
         if !dataset.shard().accepts(request) {
             return Ok(Some(Err(Obstacle::Elsewhere)));
         }
-        let mut window: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
+        let mut window: SmallVec<_, WARM_KEYS> = SmallVec::new();
         for args in commands.by_ref().take(WARM_KEYS) {
             window.push(args?);
         }

@@ -24,7 +24,7 @@ use crate::region::replica::Replica;
 use crate::region::{IndexReservation, Region};
 
 /// A list with one item for each Region of a pipeline.
-type Few<T> = SmallVec<[T; 4]>;
+type Few<T> = SmallVec<T, 4>;
 
 impl Regions {
     /// The Region in which a command can run as it is. `None` if it has to go through [`Self::run`].

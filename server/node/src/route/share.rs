@@ -202,7 +202,7 @@ impl Regions {
             let share = self.confirmed_share().await?;
             let lost_at = *self.shares.lost_keys_at.lock();
             let may_have_missed = lost_at.is_some_and(|at| at.elapsed() < LONGEST_PAUSE);
-            return Ok((0, Some(share).filter(|_| !may_have_missed)));
+            return Ok((0, (!may_have_missed).then_some(share)));
         }
         let share = self.share();
         let position = self.shares.position(&share, cursor);

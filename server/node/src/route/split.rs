@@ -23,7 +23,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use commands::spread::{Cover, Join};
 use resp::Writer;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use state_machine::{Reach, framing};
 use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::level::CROSS_REGION;
@@ -68,7 +68,7 @@ pub struct RegionBatch {
 }
 
 /// Positions among the items of a fan-out.
-pub type Items = SmallVec<[usize; 8]>;
+pub type Items = SmallVec<usize, 8>;
 
 /// A command or transaction of the current fan-out, or one key of a divided command.
 struct FanOutItem {
@@ -115,7 +115,7 @@ pub struct BatchSplit {
     is_sharded: bool,
     retry: SlotRetry,
     /// The replies of the current fan-out, in order of arrival.
-    answers: SmallVec<[Bytes; 4]>,
+    answers: SmallVec<Bytes, 4>,
     replies: BytesMut,
     response: RaftCmdResponse,
 }
@@ -189,9 +189,9 @@ impl BatchSplit {
         }
         match self.reach() {
             Reach::Everywhere(cover) => {
-                SplitAction::Everywhere(cover, self.part(FIRST_REGION, smallvec![0]))
+                SplitAction::Everywhere(cover, self.part(FIRST_REGION, SmallVec::from([0])))
             }
-            Reach::Catalog => SplitAction::Catalog(self.part(FIRST_REGION, smallvec![0])),
+            Reach::Catalog => SplitAction::Catalog(self.part(FIRST_REGION, SmallVec::from([0]))),
             _ => SplitAction::Parts(
                 self.group(&self.retry.owners)
                     .into_iter()
@@ -426,27 +426,27 @@ impl BatchSplit {
     }
 
     /// The items without a reply, by Region.
-    fn group(&self, owners: &Owners) -> SmallVec<[(RegionId, Items); 4]> {
+    fn group(&self, owners: &Owners) -> SmallVec<(RegionId, Items), 4> {
         let is_ordered = self.is_ordered && !matches!(self.reach(), Reach::Divided(_));
         let open = self
             .items
             .iter()
             .enumerate()
             .filter(|(_, item)| item.reply.is_none());
-        let mut groups: SmallVec<[(RegionId, Items); 4]> = SmallVec::new();
+        let mut groups: SmallVec<(RegionId, Items), 4> = SmallVec::new();
         for (at, item) in open.take(if self.is_one_by_one { 1 } else { usize::MAX }) {
             let region = routed_command::region_of(item.slot, owners);
             if item.crosses {
                 // It runs alone, after the commands before it.
                 if groups.is_empty() {
-                    groups.push((region, smallvec![at]));
+                    groups.push((region, SmallVec::from([at])));
                 }
                 break;
             }
             match groups.iter().position(|(other, _)| *other == region) {
                 Some(group) => groups[group].1.push(at),
                 None if is_ordered && !groups.is_empty() => break,
-                None => groups.push((region, smallvec![at])),
+                None => groups.push((region, SmallVec::from([at]))),
             }
         }
         groups

@@ -4,7 +4,6 @@
 //! refusals, so a node whose replicas lag still finds the right Region.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -165,16 +164,13 @@ impl Regions {
     }
 
     /// Runs `work` for every replica of this node, also for later ones, until it is done or the replica is removed.
-    pub async fn for_each_region<F: Future>(&self, work: impl Fn(Arc<Region>) -> F) -> Infallible {
+    pub async fn for_each_region<F: Future>(&self, work: impl Fn(Arc<Region>) -> F) -> ! {
         let until_ended = |region: Arc<Region>| Arc::clone(&region).until_ended(work(region));
         self.for_each(|| self.each(), until_ended).await
     }
 
     /// Runs `work` for every placed Region, also for later ones.
-    pub async fn for_each_remote<F: Future>(
-        &self,
-        work: impl Fn(Arc<RemoteRegion>) -> F,
-    ) -> Infallible {
+    pub async fn for_each_remote<F: Future>(&self, work: impl Fn(Arc<RemoteRegion>) -> F) -> ! {
         let all = || self.table.remotes.load().values().cloned().collect();
         self.for_each(all, work).await
     }
@@ -183,7 +179,7 @@ impl Regions {
         &self,
         all: impl Fn() -> Vec<Arc<T>>,
         work: impl Fn(Arc<T>) -> F,
-    ) -> Infallible {
+    ) -> ! {
         let (mut changes, mut running) = (self.subscribe(), FuturesUnordered::new());
         // By address, because a node may get a Region again. The weak pointer keeps the address from being used again.
         let mut begun = BTreeMap::<usize, Weak<T>>::new();

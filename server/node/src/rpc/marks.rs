@@ -19,7 +19,7 @@ use super::Method;
 const ANSWER: u8 = 1;
 
 /// The numbers in an answer. Each is sent as a `u64`, little endian.
-pub type Numbers = SmallVec<[u64; 1]>;
+pub type Numbers = SmallVec<u64, 1>;
 
 /// Fetches or announces users. Returns the newest pause of the log, and the users if they are newer than the caller's.
 pub const SYNC_USERS: Method<(Option<Pause>, Option<StoredUsers>)> = Method {

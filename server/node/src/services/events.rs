@@ -216,7 +216,7 @@ pub(super) fn messages(
     wanted: KeyEvents,
     event: &KeyEvent,
     origin: MessageOrigin,
-) -> SmallVec<[EventMessage; 2]> {
+) -> SmallVec<EventMessage, 2> {
     let mut messages = SmallVec::new();
     if !wanted.has(event.kind) {
         return messages;

@@ -4,7 +4,6 @@
 //! through [`propose_entry`].
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -95,7 +94,7 @@ impl PrimaryLink {
 }
 
 /// Asks for the links of the Regions that this node lacks, for as long as it is polled.
-pub async fn ask_others(shared: &Shared) -> Infallible {
+pub async fn ask_others(shared: &Shared) -> ! {
     let ask =
         async |id: RegionId| match tokio::time::timeout(ASK_TIMEOUT, shared.regions.link_of(id))
             .await

@@ -4,7 +4,6 @@
 //! Region's scripts are lost too. Redis loses them only together with its connections. So some libraries send a script once for each
 //! connection, and would get NOSCRIPT for as long as that stays open.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -20,7 +19,7 @@ use crate::region::Region;
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs as long as the node.
-pub async fn follow(shared: Arc<Shared>) -> Infallible {
+pub async fn follow(shared: Arc<Shared>) -> ! {
     tokio::select! {
         never = close_script_clients(&shared) => never,
         never = shared.regions.for_each_region(|region| report(&shared, region)) => never,
@@ -50,7 +49,7 @@ async fn report(shared: &Shared, region: Arc<Region>) {
     }
 }
 
-async fn close_script_clients(shared: &Shared) -> Infallible {
+async fn close_script_clients(shared: &Shared) -> ! {
     let root = shared.regions.root();
     let (mut own, mut others) = (
         root.machine().memory_only().subscribe_resets(),

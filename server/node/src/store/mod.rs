@@ -97,7 +97,7 @@ impl Store {
     }
 
     /// All other nodes that this one has links to, or tries to have.
-    pub fn others(&self) -> SmallVec<[StoreId; 4]> {
+    pub fn others(&self) -> SmallVec<StoreId, 4> {
         self.transport().map(|it| it.others()).unwrap_or_default()
     }
 

@@ -1,7 +1,6 @@
 //! Periodic measurements and cleanup: the peak of memory, rates, the history, idle clients and freed buffers.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -21,7 +20,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const LOCK_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// Runs for as long as it is polled.
-pub async fn run(shared: &Shared) -> Infallible {
+pub async fn run(shared: &Shared) -> ! {
     let dataset_bytes = Cell::new(0);
     tokio::select! {
         biased;
@@ -31,7 +30,7 @@ pub async fn run(shared: &Shared) -> Infallible {
     }
 }
 
-async fn check_often(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infallible {
+async fn check_often(shared: &Shared, dataset_bytes: &Cell<u64>) -> ! {
     let (stats, counters) = (&shared.store.stats, &shared.store.counters);
     loop {
         stats.recorder.stop_if_due();
@@ -54,7 +53,7 @@ async fn check_often(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infallible {
     }
 }
 
-async fn tidy(shared: &Shared) -> Infallible {
+async fn tidy(shared: &Shared) -> ! {
     loop {
         beat::next(beat::SLOW).await;
         allocator::ask_for_freed();
@@ -62,7 +61,7 @@ async fn tidy(shared: &Shared) -> Infallible {
     }
 }
 
-async fn check_each_second(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infallible {
+async fn check_each_second(shared: &Shared, dataset_bytes: &Cell<u64>) -> ! {
     let (stats, mut lookups) = (&shared.store.stats, Lookups::default());
     loop {
         beat::next(Duration::from_secs(1)).await;

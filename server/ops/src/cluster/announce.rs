@@ -3,7 +3,6 @@
 //!
 //! The address for clients is announced in the same way, once all members can store it.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ use super::identity::root_peer;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks the address periodically, because the leader may be unreachable and a change may be lost.
-pub async fn keep_address(shared: &Arc<Shared>) -> Infallible {
+pub async fn keep_address(shared: &Arc<Shared>) -> ! {
     loop {
         beat::next(INTERVAL).await;
         if shared.regions.root().leader().is_none() {

@@ -9,7 +9,6 @@
 //!
 //! Each leader derives its next action from the logs, so a new leader continues where the last one stopped.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -161,14 +160,14 @@ pub fn next_step(
 }
 
 /// Runs this node's part of the work, for as long as the future is polled.
-pub async fn run(shared: &Shared) -> Infallible {
+pub async fn run(shared: &Shared) -> ! {
     shared
         .regions
         .for_each_region(|region| lead(shared, region))
         .await
 }
 
-async fn lead(shared: &Shared, region: Arc<Region>) -> Infallible {
+async fn lead(shared: &Shared, region: Arc<Region>) -> ! {
     let regions = &shared.regions;
     let (mut map, mut hopeful_at) = (regions.root().subscribe_shard(), Instant::now());
     loop {

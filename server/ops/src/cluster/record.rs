@@ -4,7 +4,6 @@
 //! taken as proof: a repair asks the members before it acts.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
@@ -129,9 +128,9 @@ pub fn shown_identity(identity: Option<u64>) -> String {
 }
 
 /// Writes each change of the membership to the file. A failed write is repeated.
-pub async fn keep_current(shared: &Arc<Shared>) -> Infallible {
+pub async fn keep_current(shared: &Arc<Shared>) -> ! {
     if shared.store.transport().is_none() {
-        return std::future::pending().await;
+        std::future::pending::<!>().await;
     }
     let (mut written, mut has_warned) = (Membership::default(), false);
     loop {

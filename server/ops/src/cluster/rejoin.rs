@@ -1,7 +1,6 @@
 //! Lets a data directory without data follow a changed configuration. So after a mistake at the first start, or a lost disk, the operator
 //! only has to correct the cause.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,9 +60,9 @@ pub fn reconsider(
 }
 
 /// A node of `cluster-peers` whose disk was lost, and that was removed because of that, comes back as a new member.
-pub async fn when_removed(shared: &Arc<Shared>, is_vacant: bool) -> Infallible {
+pub async fn when_removed(shared: &Arc<Shared>, is_vacant: bool) -> ! {
     if !is_vacant || !is_turned_away(shared).await {
-        return std::future::pending().await;
+        std::future::pending::<!>().await;
     }
     let settings = shared.store.config.snapshot();
     let others = settings.cluster_peers.iter();

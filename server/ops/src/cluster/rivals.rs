@@ -10,7 +10,6 @@
 //! A node yields to an older rival, and exits. Beside a newer one, it serves only while its own Root has a leader. A side without a leader
 //! stops nobody. Neither does a cluster that dials a wrong address for a node that it is adding.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,9 +31,9 @@ enum Rival {
 }
 
 /// On the Root's leader, asks for the meetings.
-pub async fn run(shared: &Arc<Shared>, identity: &Identity) -> Infallible {
+pub async fn run(shared: &Arc<Shared>, identity: &Identity) -> ! {
     let Some(transport) = shared.store.transport() else {
-        return std::future::pending().await;
+        std::future::pending::<!>().await;
     };
     loop {
         beat::next(INTERVAL).await;

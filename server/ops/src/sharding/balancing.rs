@@ -1,6 +1,5 @@
 //! What the Root's leader does for sharding: it puts the balancer's tasks into the log, and passes on a catalog that a Region lacks.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -36,7 +35,7 @@ const GRACE: Duration = Duration::from_millis(500);
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs as long as the node.
-pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
+pub(super) async fn run(shared: &Arc<Shared>) -> ! {
     let (root, mut changes) = (shared.regions.root(), shared.regions.subscribe());
     // The revision, the number of Regions and the nodes for which nothing was left to do.
     let (mut at_rest, mut last_busy, mut watcher) = (None, Instant::now(), NodeWatcher::default());

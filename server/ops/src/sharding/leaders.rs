@@ -4,7 +4,6 @@
 //! and both ends of a move are left alone. With placed Regions, no node knows all leaders. Then the map names the node that should lead
 //! each Region ([`super::placement`]).
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -40,7 +39,7 @@ pub fn named_successor(map: &Map, status: &Status) -> Option<StoreId> {
 }
 
 /// Runs as long as the node.
-pub(super) async fn run(shared: &Shared) -> Infallible {
+pub(super) async fn run(shared: &Shared) -> ! {
     let mut last_transfer = Instant::now();
     loop {
         until_sharded(shared).await;

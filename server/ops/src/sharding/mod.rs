@@ -24,7 +24,6 @@ mod survey;
 pub mod voters;
 pub mod weights;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,7 +35,7 @@ pub use balancing::{describe, new_region};
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs this node's part of the work, for as long as the future is polled.
-pub async fn run(shared: &Arc<Shared>) -> Infallible {
+pub async fn run(shared: &Arc<Shared>) -> ! {
     tokio::select! {
         never = balancing::run(shared) => never,
         never = leaders::run(shared) => never,

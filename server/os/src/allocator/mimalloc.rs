@@ -10,9 +10,10 @@ use std::alloc::{GlobalAlloc, Layout};
 use std::ffi::{CStr, c_char, c_long, c_void};
 
 use libmimalloc_sys::{
-    mi_collect, mi_free, mi_good_size, mi_malloc, mi_malloc_aligned, mi_option_set,
-    mi_option_set_default, mi_option_t, mi_realloc, mi_realloc_aligned, mi_stats_print_out,
-    mi_usable_size, mi_zalloc, mi_zalloc_aligned,
+    mi_collect, mi_free, mi_good_size, mi_malloc, mi_malloc_aligned, mi_option_arena_purge_mult,
+    mi_option_page_max_reclaim, mi_option_purge_delay, mi_option_set, mi_option_set_default,
+    mi_realloc, mi_realloc_aligned, mi_stats_print_out, mi_usable_size, mi_zalloc,
+    mi_zalloc_aligned,
 };
 use parking_lot::Mutex;
 
@@ -22,28 +23,21 @@ use super::{collect, large};
 const ALIGN: usize = 16;
 const SMALL_ALIGN: usize = 8;
 
-/// `mi_option_purge_delay` of mimalloc 3: milliseconds until free memory goes back to the system.
-const PURGE_DELAY: mi_option_t = 15;
-
-/// Far below mimalloc's default of a second. Otherwise the memory that a checkpoint frees is still resident when the next one begins.
+/// The time until free memory goes back to the system. With mimalloc's default of several seconds, the memory that a checkpoint frees is
+/// still resident when the next one begins.
 const PURGE_DELAY_MS: c_long = 10;
 
 /// [`free_in_bulk`] treats less than this like any other memory. Returning it takes a few milliseconds.
 const BULK_BYTES: usize = 16 << 20;
 
-/// `mi_option_page_max_reclaim`: a thread that frees a block of a full page takes that page back, until it has this many of one size class.
-const PAGE_MAX_RECLAIM: mi_option_t = 41;
-
+/// A thread that frees a block of a full page takes that page back, until it has this many of one size class.
+///
 /// By default there is no limit. After many evictions or expiries, the thread that applies entries would then own nearly all pages. Only the
 /// owner can release a page, so a flush would block that thread for a long time, and defragmentation could not fill the holes.
 const MOST_RECLAIMED_PAGES: c_long = 64;
 
 /// The largest block of each kind of page, and the size of such a page. mimalloc aligns its pages to their size.
-const PAGE_KINDS: [(usize, usize); 3] = [
-    (10 << 10, 64 << 10),
-    (80 << 10, 512 << 10),
-    (512 << 10, 4 << 20),
-];
+const PAGE_KINDS: [(usize, usize); 2] = [(10 << 10, 64 << 10), (80 << 10, 512 << 10)];
 
 /// The size of the pages that hold blocks of this size. `None` if such a block has pages of its own.
 pub(super) fn page_bytes(block_bytes: usize) -> Option<usize> {
@@ -184,8 +178,10 @@ unsafe fn move_to_new(block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
 pub fn set_up() {
     // SAFETY: sets integers of mimalloc; there is no other thread yet.
     unsafe {
-        mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS);
-        mi_option_set_default(PAGE_MAX_RECLAIM, MOST_RECLAIMED_PAGES);
+        mi_option_set_default(mi_option_purge_delay, PURGE_DELAY_MS);
+        // By default, the delay is multiplied by 4.
+        mi_option_set_default(mi_option_arena_purge_mult, 1);
+        mi_option_set_default(mi_option_page_max_reclaim, MOST_RECLAIMED_PAGES);
     }
     collect::install(recheck);
 }
@@ -215,7 +211,7 @@ pub fn free_in_bulk(bytes: usize, free: impl FnOnce()) {
         *running = running.wrapping_add_signed(change);
         let delay_ms = if *running > 0 { 0 } else { PURGE_DELAY_MS };
         // SAFETY: stores one aligned word. Other threads read it anew for each page, and either value is valid at any time.
-        unsafe { mi_option_set(PURGE_DELAY, delay_ms) };
+        unsafe { mi_option_set(mi_option_purge_delay, delay_ms) };
     };
     if bytes < BULK_BYTES {
         free();
@@ -229,7 +225,7 @@ pub fn free_in_bulk(bytes: usize, free: impl FnOnce()) {
 
 #[expect(unsafe_code, reason = "mimalloc has no other way")]
 fn recheck() {
-    // Unless it is forced, a collection keeps an empty page of each size class, and those of large blocks take up to 4 MB.
+    // Unless it is forced, a collection keeps an empty page of each size class, and those of larger blocks take 512 KB.
     // SAFETY: looks at the calling thread's own pages, and may be called at any time.
     unsafe { mi_collect(true) };
 }
@@ -271,7 +267,7 @@ mod tests {
     #[expect(unsafe_code, reason = "it is what is tested")]
     #[test]
     fn a_census_finds_new_pages_dense() {
-        for size in [200, 1900, 10_000, 16_000, 80_000, 200_000] {
+        for size in [200, 1900, 4096, 10_000, 16_000, 64 << 10, 80_000] {
             let layout = Layout::from_size_align(size, 1).expect("it is valid");
             let count = 40 * page_bytes(size).expect("it shares pages") / size;
             // SAFETY: the size is not zero; freed below.

@@ -12,12 +12,17 @@ mod macos;
 #[cfg(any(target_os = "macos", test))]
 mod portable;
 
-#[cfg(target_os = "linux")]
-use linux as native;
-#[cfg(target_os = "macos")]
-use macos as native;
-#[cfg(not(any(target_os = "linux", target_os = "macos")))]
-compile_error!("TinyKV needs Linux or macOS. Use its container image or a virtual machine");
+cfg_select! {
+    target_os = "linux" => {
+        use linux as native;
+    }
+    target_os = "macos" => {
+        use macos as native;
+    }
+    _ => {
+        compile_error!("TinyKV needs Linux or macOS. Use its container image or a virtual machine");
+    }
+}
 
 pub(crate) use native::remap;
 pub use native::{BOOT_CLOCK, boot_id, input_from_memory, refuse_huge_pages, resident_bytes};

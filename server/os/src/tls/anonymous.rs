@@ -46,7 +46,7 @@ pub(super) fn channel_binding<Side>(
 }
 
 fn configure() -> Result<LinkTls, Error> {
-    let provider = Arc::new(crypto::ring::default_provider());
+    let provider = Arc::new(super::default_provider());
     let generated = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new())
         .map_err(|_| Error::FailedToGetRandomBytes)?;
     let key = (provider.key_provider)

@@ -45,6 +45,7 @@ pub use material::Error;
 use material::{LinkTls, Material};
 pub use reasons::reason;
 pub use settings::{AuthClients, TlsSettings};
+pub use suites::default_provider;
 pub use watch::keep_current;
 
 /// First byte of a TLS connection: the type of its handshake's records.

@@ -67,9 +67,18 @@ pub(super) fn versions(
     words.iter().map(version).collect()
 }
 
+/// The cryptography of every TLS connection.
+#[expect(
+    deprecated,
+    reason = "only aws-lc has post-quantum key exchange, and it would be a second library of ciphers"
+)]
+pub fn default_provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
 /// The cryptography, with the cipher suites that the settings name, in their order.
 pub(super) fn provider(settings: &TlsSettings) -> Result<CryptoProvider, Error> {
-    let mut provider = ring::default_provider();
+    let mut provider = default_provider();
     let (tls13, tls12): (Vec<_>, Vec<_>) = provider
         .cipher_suites
         .iter()

@@ -1,6 +1,5 @@
 //! Certificates are renewed while the server runs: their files are read again when they change.
 
-use std::convert::Infallible;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -35,7 +34,7 @@ fn stamps(settings: &TlsSettings) -> Vec<Stamp> {
 
 /// Polls the files, and reloads them when they change. A certificate and its key are two files: until they match, the old configuration
 /// stays in force.
-pub async fn keep_current(tls: &Tls, configured: impl Fn() -> TlsSettings) -> Infallible {
+pub async fn keep_current(tls: &Tls, configured: impl Fn() -> TlsSettings) -> ! {
     let mut settings = configured();
     let mut seen = stamps(&settings);
     loop {

@@ -16,7 +16,7 @@ pub(crate) struct VoterLinks {
 
 impl VoterLinks {
     pub(crate) fn of(links: impl Iterator<Item = LinkHealth>) -> Self {
-        let (mut round_trips_us, mut silent, mut down) = (SmallVec::<[u64; 8]>::new(), 0, 0);
+        let (mut round_trips_us, mut silent, mut down) = (SmallVec::<u64, 8>::new(), 0, 0);
         for link in links {
             match link {
                 LinkHealth::Up { round_trip_us } => round_trips_us.push(round_trip_us.max(1)),

@@ -88,7 +88,7 @@ impl Peer {
     }
 
     /// The members except this Peer, ascending.
-    pub(crate) fn other_members(&self) -> SmallVec<[u64; 8]> {
+    pub(crate) fn other_members(&self) -> SmallVec<u64, 8> {
         let all = self.region().peers.iter().map(|peer| peer.id);
         all.filter(|id| *id != self.config.peer.get()).collect()
     }

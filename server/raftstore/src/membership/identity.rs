@@ -121,7 +121,7 @@ impl Peer {
         if self.is_root() {
             let shared = &self.config.identity.0;
             let count_down = |left_ms: u64| left_ms.checked_sub(self.config.tick_ms);
-            let left = (shared.rival_leader_ms).fetch_update(
+            let left = (shared.rival_leader_ms).try_update(
                 Ordering::Relaxed,
                 Ordering::Relaxed,
                 count_down,

@@ -86,7 +86,7 @@ impl Followers {
             true => now_ns,
             false => self.echo_ns(voter).unwrap_or(0),
         };
-        let mut stamps: SmallVec<[u64; 9]> = voters.iter().map(stamp).collect();
+        let mut stamps: SmallVec<u64, 9> = voters.iter().map(stamp).collect();
         stamps.sort_unstable_by(|a, b| b.cmp(a));
         stamps.get(voters.len() / 2).copied()
     }

@@ -13,7 +13,7 @@ use crate::store::event_loop::EventLoop;
 use crate::store::inbox::{Inbox, StoreMessage};
 
 /// Proposals, by the inbox of their Region.
-pub(crate) type Groups = SmallVec<[(Arc<Inbox>, Vec<Proposal>); 4]>;
+pub(crate) type Groups = SmallVec<(Arc<Inbox>, Vec<Proposal>), 4>;
 
 /// Makes the event loop plan its sleep anew, after the driver has had an input outside of a round.
 fn wake_if_idle(driver: &mut Driver) {

@@ -79,7 +79,7 @@ struct Stored {
     digest: u64,
     only_tag: Option<OnlyTag>,
     /// The numbers of its words, tags or vectors. A float takes two of these, and a point four.
-    items: SmallVec<[u32; 4]>,
+    items: SmallVec<u32, 4>,
 }
 
 impl Doc {
@@ -447,7 +447,7 @@ impl Index {
         number: FieldId,
         field: &Field,
         values: Values<'_>,
-    ) -> SmallVec<[u32; 4]> {
+    ) -> SmallVec<u32, 4> {
         self.present[usize::from(number)].insert(id);
         let (mut items, known_words) = (SmallVec::new(), self.words.len());
         match (values, &mut self.columns[usize::from(number)]) {

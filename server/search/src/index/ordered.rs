@@ -134,7 +134,7 @@ impl Ordered {
 mod tests {
     use std::collections::BTreeSet;
 
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt as _, SeedableRng};
     use rand_chacha::ChaCha8Rng;
 
     use super::*;

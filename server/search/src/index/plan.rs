@@ -115,7 +115,7 @@ fn sieve_bit(term: TermId) -> (usize, u64) {
     (term as usize / 64 % SIEVE_WORDS, 1 << (term % 64))
 }
 
-type WordsOfTerm = SmallVec<[(usize, Option<Language>); 1]>;
+type WordsOfTerm = SmallVec<(usize, Option<Language>), 1>;
 
 /// The words of a query.
 #[derive(Default)]
@@ -437,7 +437,7 @@ impl<'m> Matcher<'m, '_> {
         let found = index
             .words
             .sounding(sound, matching.settings.min_phonetic_length);
-        let name = [b'<'].into_iter().chain(sound).filter(|it| *it != 0);
+        let name = std::iter::once(b'<').chain(sound).filter(|it| *it != 0);
         self.add_word(
             name.collect(),
             Form::Sounds,

@@ -27,17 +27,19 @@ const POSTING_BYTES: usize = 3;
 const FIELD_BYTES: usize = 40;
 /// The extra memory of a term that has many documents.
 const BITMAP_BYTES: usize = 100;
+/// A term with more documents in a field gets a bitmap.
+const FEW_DOCUMENTS: usize = 4;
 
 /// The documents of a term in one field. Most terms have very few, and a bitmap has a fixed cost.
 enum Postings {
-    Few(SmallVec<[DocId; 4]>),
+    Few(SmallVec<DocId, FEW_DOCUMENTS>),
     Many(RoaringBitmap),
 }
 
 #[derive(Default)]
 struct Term {
     text: Arc<[u8]>,
-    postings: SmallVec<[(FieldId, Postings); 1]>,
+    postings: SmallVec<(FieldId, Postings), 1>,
     /// A bit for each language in which its stem is listed.
     languages: u32,
     /// A PHONETIC field has had it.
@@ -56,7 +58,7 @@ pub(super) struct Terms {
 }
 
 /// Words, each with the language in which it has a certain stem.
-type Inflections = SmallVec<[(TermId, Language); 2]>;
+type Inflections = SmallVec<(TermId, Language), 2>;
 
 impl Terms {
     pub(super) fn len(&self) -> usize {
@@ -111,7 +113,7 @@ impl Terms {
         let postings = &mut postings[at].1;
         let added = match postings {
             Postings::Few(few) if few.contains(&document) => 0,
-            Postings::Few(few) if few.len() < few.inline_size() => {
+            Postings::Few(few) if few.len() < FEW_DOCUMENTS => {
                 few.push(document);
                 POSTING_BYTES
             }

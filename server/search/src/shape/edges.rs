@@ -41,7 +41,7 @@ impl Edges {
     /// The edges whose bounds meet those of a line.
     pub(super) fn near(&self, line: Line) -> impl Iterator<Item = (Line, Place)> {
         let bounds = AABB::from_corners(line.start.into(), line.end.into());
-        let found = self.0.locate_in_envelope_intersecting(&bounds);
+        let found = self.0.locate_in_envelope_intersecting(bounds);
         found.map(|it| (Line::new(it.geom().from, it.geom().to), it.data))
     }
 }

@@ -31,7 +31,7 @@ pub enum Outcome {
 }
 
 /// The positions in an entry of this node's pending requests, with their numbers.
-pub(crate) type Recognised = SmallVec<[(usize, u64); 4]>;
+pub(crate) type Recognised = SmallVec<(usize, u64), 4>;
 
 /// The pending requests that one node has forwarded to a leader.
 #[derive(Default)]

@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 use crate::request::framing;
 
 /// Changed arguments: the position and the new value of each.
-type ChangedArguments = SmallVec<[(usize, Vec<u8>); 2]>;
+type ChangedArguments = SmallVec<(usize, Vec<u8>), 2>;
 
 /// Rewrites commands to the Region's time. `None` if no time in them changes.
 pub fn in_region_time(commands: &[u8], skew: ClockSkew) -> Option<Bytes> {

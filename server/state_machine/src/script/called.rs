@@ -51,7 +51,7 @@ pub fn error_code(reply: &[u8]) -> String {
 /// The commands that one run of a script has called.
 #[derive(Debug, Default)]
 pub struct Called {
-    commands: SmallVec<[(&'static str, Counted); 2]>,
+    commands: SmallVec<(&'static str, Counted), 2>,
     /// The number of error replies, by code.
     errors: BTreeMap<String, u64>,
     /// The commands themselves, if monitors want to see them.

@@ -19,7 +19,7 @@ pub(crate) struct WaitCondition {
     pub(crate) db: u32,
     pub(crate) want: Want,
     /// The keys, without duplicates.
-    pub(crate) keys: SmallVec<[Bytes; 1]>,
+    pub(crate) keys: SmallVec<Bytes, 1>,
 }
 
 impl WaitCondition {
@@ -29,7 +29,7 @@ impl WaitCondition {
         let waits = Call::find(&args)?.command.traits.waits?;
         let want = (waits.wants)(&args);
         let keys = waits.keys_at(level, &want).positions(&args);
-        let mut keys: SmallVec<_> = keys
+        let mut keys: SmallVec<_, _> = keys
             .map(|at| request.commands.slice_ref(args[at]))
             .collect();
         keys.sort_unstable();

@@ -307,7 +307,7 @@ impl WaitQueue {
         &self,
         key: &[u8],
         db: Option<u32>,
-    ) -> SmallVec<[LineName; 1]> {
+    ) -> SmallVec<LineName, 1> {
         let Some((key, lines)) = self.keys.get_key_value(key) else {
             return SmallVec::new();
         };

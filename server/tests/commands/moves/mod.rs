@@ -245,7 +245,7 @@ impl Trial {
                 "the target refuses a piece"
             );
             // A lost answer makes the shard command arrive twice.
-            mover.answer(Some(&outcome).filter(|_| self.load.below(30) > 0), 0);
+            mover.answer((self.load.below(30) > 0).then_some(&outcome), 0);
             if steps == last_step {
                 mover.give_up("the test wants it");
             }

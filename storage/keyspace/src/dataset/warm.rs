@@ -48,7 +48,7 @@ impl Database {
         writes: bool,
         mut found: impl FnMut(&'k [u8], Position),
     ) {
-        let mut positions: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
+        let mut positions: SmallVec<_, WARM_KEYS> = SmallVec::new();
         let mut last = None;
         for (key, args) in commands.into_iter().take(WARM_KEYS) {
             let position = match last {
@@ -65,7 +65,7 @@ impl Database {
                 self.write_set.warm_place(position.hash);
             }
         }
-        let mut at: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
+        let mut at: SmallVec<_, WARM_KEYS> = SmallVec::new();
         let slots = positions
             .iter()
             .map(|&(position, args)| self.slot(position.slot).map(|slot| (slot, position, args)));
@@ -80,21 +80,21 @@ impl Database {
                 .iter()
                 .for_each(|(at, _)| self.write_set.warm_record(at.hash));
         }
-        let mut places: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
+        let mut places: SmallVec<_, WARM_KEYS> = SmallVec::new();
         for &(slot, position, args) in &at {
             if let Some(place) = slot.probable(position.hash) {
                 place.warm_cache();
                 places.push((place, args));
             }
         }
-        let mut entries: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
+        let mut entries: SmallVec<_, WARM_KEYS> = SmallVec::new();
         for (place, args) in places {
             if let Some(entry) = place.entry() {
                 entry.warm_cache();
                 entries.push((entry, args));
             }
         }
-        let mut elements: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
+        let mut elements: SmallVec<_, WARM_KEYS> = SmallVec::new();
         for (entry, args) in entries {
             if let Some((place, object)) = entry.collected()
                 && let Some(bytes) = element_of(object, args)
@@ -132,14 +132,14 @@ impl Database {
             hash,
             bytes,
         };
-        let mut elements: SmallVec<[Element<'_>; WARM_KEYS]> = SmallVec::new();
+        let mut elements: SmallVec<Element<'_>, WARM_KEYS> = SmallVec::new();
         match taken {
             Taken::Drawn => {
                 let Some(set) = object.read::<Set>() else {
                     return;
                 };
                 let seeds = (0..commands).map(|_| random::next(&mut seed));
-                let seeds: SmallVec<[u64; WARM_KEYS]> = seeds.collect();
+                let seeds: SmallVec<u64, WARM_KEYS> = seeds.collect();
                 elements.extend(set.drawn_ahead(&seeds).map(element));
                 self.warm_records(hasher, &elements);
             }

@@ -353,7 +353,7 @@ impl Arena {
     }
 
     /// One step of a compaction: the elements that the caller must [`Self::relocate`] before it changes anything else.
-    pub(super) fn next_to_move(&mut self) -> SmallVec<[Address; STEP_ELEMENTS]> {
+    pub(super) fn next_to_move(&mut self) -> SmallVec<Address, STEP_ELEMENTS> {
         let mut found = self.next_in_page();
         if found.is_empty() {
             found.extend(self.boxed.next_to_move().map(Address::boxed));
@@ -361,7 +361,7 @@ impl Arena {
         found
     }
 
-    fn next_in_page(&mut self) -> SmallVec<[Address; STEP_ELEMENTS]> {
+    fn next_in_page(&mut self) -> SmallVec<Address, STEP_ELEMENTS> {
         if self.draining.is_empty() && self.has_many_holes() {
             self.begin_compaction();
         }

@@ -104,7 +104,7 @@ impl ElementTable {
     fn move_elements(&mut self, edit: &Edit<'_>, moved: &mut dyn FnMut(&Arena, Address)) {
         let next = self.arena.next_to_move().into_iter();
         let next = next.map(|old| (edit.hash(self.arena.get(old).key), old));
-        let next: SmallVec<[_; STEP_ELEMENTS]> = next.collect();
+        let next: SmallVec<_, STEP_ELEMENTS> = next.collect();
         for step in LookupStage::TO_HASHES
             .into_iter()
             .chain([LookupStage::Place])

@@ -1,6 +1,6 @@
 //! Arguments of every kind: mostly right, often at an edge.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
 

@@ -8,7 +8,7 @@ use std::io;
 use std::time::Instant;
 
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use resp::Frame;
 use tests::process::{Client, Cluster, free_port, until};

@@ -10,7 +10,7 @@
 //! BY and ALPHA (equal weights come in any order), STOREDIST (the last digit is the mathematical library's). Golden scripts and models
 //! hold those.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 
 use crate::differential::arguments::{self, Arguments};

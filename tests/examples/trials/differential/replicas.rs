@@ -6,7 +6,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use resp::Frame;
 use tests::process::{Client, Server, free_port, until};

@@ -2,7 +2,7 @@
 //!
 //! Not here: `redis.setresp(3)`, after which a script returns maps in an order that is each server's own.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
 use resp::Frame;

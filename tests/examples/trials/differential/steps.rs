@@ -3,7 +3,7 @@
 //!
 //! A way takes some of the commands that are left and makes steps of them. A new one is a function and its line in [`WAYS`].
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
 use resp::Frame;

@@ -2,7 +2,7 @@
 //!
 //! They have keys of their own, because Redis cannot COPY one. Their graphs differ, but these sets are small enough for exact answers.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
 use resp::Frame;

@@ -140,7 +140,7 @@ impl Store {
         };
         let values = texts(values)?.into_iter().zip(strings);
         let fields: Vec<String> = texts(hash)?.into_iter().flatten().collect();
-        let pairs = fields.chunks_exact(2);
+        let pairs = fields.as_chunks::<2>().0.iter();
         Ok(Data {
             strings: values
                 .filter_map(|(value, name)| Some((name, value?)))

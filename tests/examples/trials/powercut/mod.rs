@@ -34,7 +34,7 @@ use std::time::Instant;
 use anyhow::{Context, ensure};
 use clap::Args;
 use parking_lot::Mutex;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tests::process::free_port;
 

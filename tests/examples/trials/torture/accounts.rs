@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use resp::Frame;
 use tests::process::Client;
 

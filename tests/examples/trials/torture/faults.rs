@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
 
@@ -103,7 +103,7 @@ impl Fault {
             Self::Split => {
                 let count = random.random_range(1..=nodes.count() / 2);
                 let some: Vec<usize> = (0..nodes.count()).collect();
-                let some: Vec<usize> = some.choose_multiple(random, count).copied().collect();
+                let some: Vec<usize> = some.sample(random, count).copied().collect();
                 isolate(&some, nodes.count(), network);
             }
             Self::OneWay => {

@@ -1,6 +1,6 @@
 //! Registers whose history must be that of one register, two keys that are always written and read together, and a list.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use resp::Frame;
 use tests::process::Client;
 use tests::sim::linearizable::{Event, Op};

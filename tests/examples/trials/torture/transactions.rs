@@ -1,6 +1,6 @@
 //! Transactions on logs of several slots, which must be strictly serializable. [`tests::serializable`] has them and their checker.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tests::process::Client;
 use tests::serializable::{Form, History};
 
@@ -27,7 +27,7 @@ impl Worker {
             let End::Done(length) = self.ask(client, &words(&read)) else {
                 return false;
             };
-            watched = Some(length).filter(|_| self.habits.watch);
+            watched = self.habits.watch.then_some(length);
             self.hesitate();
         }
         let commands = transaction.commands();

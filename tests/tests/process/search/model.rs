@@ -1,7 +1,7 @@
 //! Keys change in every way, and after each change searches must agree with a walk through all keys.
 
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tests::process::{CLUSTER_SECRET, Client, Cluster, Server, until};
 

@@ -5,7 +5,7 @@ use storage::ids::{LogIndex, RegionId};
 
 /// A log index for each Region; 0 for Regions that are not listed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LogPositions(SmallVec<[(RegionId, LogIndex); 1]>);
+pub struct LogPositions(SmallVec<(RegionId, LogIndex), 1>);
 
 impl LogPositions {
     /// The index of a Region.
@@ -43,8 +43,8 @@ impl LogPositions {
 
     /// Raises the indexes to at least the positions in `numbers`, which has the form of [`Self::numbers`].
     pub fn raise_to(&mut self, numbers: &[u64]) {
-        for pair in numbers.chunks_exact(2) {
-            self.raise(RegionId(pair[0]), LogIndex(pair[1]));
+        for &[region, index] in numbers.as_chunks().0 {
+            self.raise(RegionId(region), LogIndex(index));
         }
     }
 }

@@ -6,7 +6,7 @@ use storage::random;
 use storage::shard::{Slots, slot_of};
 
 /// Ids of clients; nearly always one.
-pub type ClientIds = SmallVec<[u64; 1]>;
+pub type ClientIds = SmallVec<u64, 1>;
 
 /// The clients by key name alone, as in Redis: a key of that name in another database counts too.
 #[derive(Debug, Default)]

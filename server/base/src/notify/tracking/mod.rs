@@ -266,8 +266,8 @@ impl Tracking {
 }
 
 /// Each key once.
-fn distinct<'k>(keys: impl Iterator<Item = &'k [u8]>) -> SmallVec<[&'k [u8]; 4]> {
-    let mut keys: SmallVec<[&[u8]; 4]> = keys.collect();
+fn distinct<'k>(keys: impl Iterator<Item = &'k [u8]>) -> SmallVec<&'k [u8], 4> {
+    let mut keys: SmallVec<&[u8], 4> = keys.collect();
     keys.sort_unstable();
     keys.dedup();
     keys

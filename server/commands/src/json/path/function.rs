@@ -122,7 +122,7 @@ impl<'d> Walk<'d, '_> {
         let mut result = self.evaluate(current, first)?;
         for call in calls {
             self.pay(STEPS_OF_CALL + call.arguments.len())?;
-            let mut arguments = SmallVec::<[_; 1]>::new();
+            let mut arguments = SmallVec::<_, 1>::new();
             for argument in &call.arguments {
                 arguments.push(self.evaluate(current, argument)?);
             }
@@ -138,7 +138,7 @@ impl<'d> Walk<'d, '_> {
         &mut self,
         function: Function,
         first: Operand<'d>,
-        mut others: SmallVec<[Operand<'d>; 1]>,
+        mut others: SmallVec<Operand<'d>, 1>,
     ) -> CommandResult<Operand<'d>> {
         let (number, second) = (first.number(), others.first());
         let rounded = |round| to_integer(number?, round).map(Number::Integer);

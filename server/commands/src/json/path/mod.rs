@@ -57,7 +57,7 @@ pub struct Path<'a> {
     pub(super) is_legacy: bool,
 }
 
-type Steps<'a> = SmallVec<[Step<'a>; 4]>;
+type Steps<'a> = SmallVec<Step<'a>, 4>;
 
 #[derive(Debug, PartialEq)]
 enum Step<'a> {

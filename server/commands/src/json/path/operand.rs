@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use keyspace::types::json::{Json, JsonValue, Number, Shape};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// The memory of one value of a term, in a list that grows by doubling.
 pub(super) const BYTES_OF_VALUE: usize = 48;
@@ -46,7 +46,7 @@ impl Item<'_> {
 #[derive(Clone)]
 pub(super) enum Operand<'d> {
     /// The matches of a path. One match counts as a value, and several count as a list.
-    Nodes(SmallVec<[Json<'d>; 2]>),
+    Nodes(SmallVec<Json<'d>, 2>),
     /// A literal, or a computed number, string or boolean.
     Value(Rc<JsonValue>),
     /// The result of `keys()` or `append()`, which is a list at any length.
@@ -62,7 +62,7 @@ impl<'d> Operand<'d> {
     }
 
     pub(super) fn node(node: Json<'d>) -> Self {
-        Self::Nodes(smallvec![node])
+        Self::Nodes(SmallVec::from([node]))
     }
 
     pub(super) fn of(shape: Shape<'_>) -> Self {

@@ -123,7 +123,7 @@ impl Path<'_> {
 pub(super) struct Walk<'d, 'r> {
     pub(super) root: Json<'d>,
     pub(super) rules: &'r Rules,
-    way: SmallVec<[u32; 16]>,
+    way: SmallVec<u32, 16>,
     budget: usize,
     steps_left: usize,
     recursion: usize,

@@ -12,14 +12,14 @@ use crate::json::meter::Meter;
 const BYTES_OF_CHILD: usize = 64;
 
 /// The position of a child for each level, from the root on.
-pub(in crate::json) type Way = SmallVec<[u32; 6]>;
+pub(in crate::json) type Way = SmallVec<u32, 6>;
 
 /// A list of ways in one buffer, because there may be millions.
 #[derive(Clone, Default)]
 pub(in crate::json) struct Ways {
     /// Each way, preceded by its length.
-    buffer: SmallVec<[u32; 8]>,
-    starts: SmallVec<[u32; 2]>,
+    buffer: SmallVec<u32, 8>,
+    starts: SmallVec<u32, 2>,
 }
 
 fn way_at(buffer: &[u32], start: u32) -> &[u32] {
@@ -42,7 +42,7 @@ impl Ways {
     pub(in crate::json) fn push(&mut self, way: &[u32]) {
         self.starts.push(self.buffer.len() as u32);
         self.buffer.push(way.len() as u32);
-        self.buffer.extend_from_slice(way);
+        self.buffer.extend_from_slice_copy(way);
     }
 
     pub(in crate::json) fn len(&self) -> usize {

@@ -67,7 +67,7 @@ impl Filter<'_> {
             return Ok(false);
         }
         meter.spend(self.fuel(attributes.len()))?;
-        let mut stack = SmallVec::<[Value<'_>; 8]>::new();
+        let mut stack = SmallVec::<Value<'_>, 8>::new();
         for step in &self.steps {
             let mut pop = || stack.pop().unwrap_or(Value::Null);
             let value = match step {

@@ -1,7 +1,6 @@
 //! One batch: holds its slots, runs its transactions, and commits.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -68,6 +67,7 @@ impl Leadership {
     }
 
     /// Begins a generation above `floor`. Returns the id before its first, or else the result for the waiting requests.
+    #[expect(clippy::result_large_err, reason = "it runs once for each leadership")]
     async fn begin(self, node: &impl CoordinatorNode, floor: u64) -> Result<u64, RouteResult> {
         match node.propose(self.request(Step::Begin(floor))).await {
             Ok(response) if response.elsewhere.is_some() => Err(Ok(response)),
@@ -79,7 +79,7 @@ impl Leadership {
 }
 
 /// Runs one batch after the other.
-pub(super) async fn run_all(coordinator: &Coordinator, node: &impl CoordinatorNode) -> Infallible {
+pub(super) async fn run_all(coordinator: &Coordinator, node: &impl CoordinatorNode) -> ! {
     // The last id, and the leadership that has begun its generation.
     let mut last: Option<(Leadership, u64)> = None;
     loop {

@@ -1,6 +1,5 @@
 //! The server's side of the coordinator: its replicas, links, threads and timers.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,7 +32,7 @@ impl Regions {
     }
 
     /// Does this node's work for cross-Region transactions, for as long as the future is polled.
-    pub async fn coordinate(self) -> Infallible {
+    pub async fn coordinate(self) -> ! {
         let regions = &self;
         let follow = |region: Arc<Region>| async move {
             regions.coordinator.follow(regions, region.machine()).await

@@ -32,7 +32,6 @@ mod node;
 mod release;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -143,7 +142,7 @@ impl Coordinator {
     }
 
     /// Runs batches and their releases, for as long as the future is polled.
-    pub async fn run(&self, node: &impl CoordinatorNode) -> Infallible {
+    pub async fn run(&self, node: &impl CoordinatorNode) -> ! {
         tokio::select! {
             biased;
             never = self.run_releases(node) => never,

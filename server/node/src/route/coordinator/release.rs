@@ -1,6 +1,5 @@
 //! Ends holds. Only the coordinator's log decides how: no participant gives up by itself.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,7 +34,7 @@ impl Coordinator {
         self.has_releases.notify_one();
     }
 
-    pub(super) async fn run_releases(&self, node: &impl CoordinatorNode) -> Infallible {
+    pub(super) async fn run_releases(&self, node: &impl CoordinatorNode) -> ! {
         let mut under_way = FuturesUnordered::new();
         loop {
             let due = std::mem::take(&mut self.state.lock().to_release);
@@ -71,7 +70,7 @@ impl Coordinator {
     }
 
     /// Finishes the overdue holds and change sets of a replica, while it leads. Runs for as long as the future is polled.
-    pub async fn follow(&self, node: &impl CoordinatorNode, machine: &Machine) -> Infallible {
+    pub async fn follow(&self, node: &impl CoordinatorNode, machine: &Machine) -> ! {
         let (region, mut changes) = (machine.shard().region(), machine.commit_changes());
         loop {
             let is_busy =

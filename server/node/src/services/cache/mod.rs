@@ -8,7 +8,6 @@
 pub mod mark;
 mod vote;
 
-use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -36,14 +35,14 @@ const INTERVAL: Duration = Duration::from_millis(10);
 const SETTLED_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Keeps the data within its limit, for as long as it is polled.
-pub async fn keep_room(shared: &Shared) -> Infallible {
+pub async fn keep_room(shared: &Shared) -> ! {
     shared
         .regions
         .for_each_region(|region| async move { keep_room_in(shared, &region).await })
         .await
 }
 
-async fn keep_room_in(shared: &Shared, region: &Arc<Region>) -> Infallible {
+async fn keep_room_in(shared: &Shared, region: &Arc<Region>) -> ! {
     let (mut state, mut evictor) = (CacheState::default(), EvictionDriver::default());
     let mut leads = false;
     loop {

@@ -1,6 +1,5 @@
 //! The listening node's end of the feed of one Region.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,7 +67,7 @@ struct Feed<'f> {
 }
 
 impl Feed<'_> {
-    async fn run(&mut self) -> Infallible {
+    async fn run(&mut self) -> ! {
         let mut demands = self.shared.feeds.demand.subscribe();
         loop {
             let demand = review(self.shared);

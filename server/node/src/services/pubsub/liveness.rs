@@ -67,7 +67,7 @@ enum LaggingPeer {
 
 impl PeerLiveness {
     /// Returns the nodes in `others` that messages are sent to.
-    pub(super) fn reached(&self, mut others: SmallVec<[StoreId; 4]>) -> SmallVec<[StoreId; 4]> {
+    pub(super) fn reached(&self, mut others: SmallVec<StoreId, 4>) -> SmallVec<StoreId, 4> {
         let behind = self.behind.lock();
         others.retain(|store| behind.get(store) != Some(&LaggingPeer::Unreached));
         others

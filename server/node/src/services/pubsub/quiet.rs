@@ -39,14 +39,14 @@ pub(super) struct QuietNodes(Mutex<KnownPromises>);
 struct KnownPromises {
     /// Rises whenever a promise is withdrawn.
     generation: u64,
-    quiet: SmallVec<[StoreId; 4]>,
+    quiet: SmallVec<StoreId, 4>,
     /// When a message was last withheld from each node.
     withheld: BTreeMap<StoreId, Instant>,
 }
 
 impl QuietNodes {
     /// Removes the quiet nodes from `others`. Returns the value for [`Self::note_promise`].
-    pub(super) fn skip(&self, others: &mut SmallVec<[StoreId; 4]>, now: Instant) -> u64 {
+    pub(super) fn skip(&self, others: &mut SmallVec<StoreId, 4>, now: Instant) -> u64 {
         let known = &mut *self.0.lock();
         for store in &known.quiet {
             others.retain(|other| other != store);
@@ -181,7 +181,7 @@ async fn announce(shared: Arc<Shared>, store: StoreId, deadline: Instant) {
 
 #[cfg(test)]
 mod tests {
-    use smallvec::smallvec;
+    use smallvec::SmallVec;
 
     use super::*;
 
@@ -193,7 +193,7 @@ mod tests {
             [StoreId(2), StoreId(3)],
         );
         let reached = || {
-            let mut others = smallvec![two, three];
+            let mut others = SmallVec::from([two, three]);
             (nodes.skip(&mut others, now), others.to_vec())
         };
         let (generation, _) = reached();

@@ -8,7 +8,6 @@
 //! An entry waits only for entries that were committed before it was proposed, so no two wait for each other. Execution never waits.
 //! If the other Region ends first, or takes too long, subscribers are disconnected and tracking clients drop all copies.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use base::notify::pubsub::{LogPositions, MessageOrigin};
@@ -114,7 +113,7 @@ async fn with_timeout(progress: impl Future<Output = bool>) -> Result<(), &'stat
 }
 
 /// Ends the waits for Regions that the Root removes before this node has opened them.
-pub async fn follow_ends(shared: &Shared) -> Infallible {
+pub async fn follow_ends(shared: &Shared) -> ! {
     let mut changes = shared.regions.root().subscribe_shard();
     while changes.changed().await.is_ok() {
         order::delivered_up_to(shared, FIRST_REGION, LogIndex(0));

@@ -114,7 +114,7 @@ fn has_answer(shared: &Arc<Shared>, arrival: &Arrival) -> bool {
     let claim = |due_ns| (now_ns >= due_ns).then_some(u64::MAX);
     if lease
         .renew_ns
-        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, claim)
+        .try_update(Ordering::Relaxed, Ordering::Relaxed, claim)
         .is_ok()
     {
         let own = Arc::clone(shared);

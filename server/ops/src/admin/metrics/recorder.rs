@@ -2,6 +2,11 @@
 //!
 //! Looking up a series takes a lock. Counting with a handle that was kept is one atomic addition.
 
+#![expect(
+    clippy::mutable_key_type,
+    reason = "a `Key` only caches its labels, which does not change its order"
+)]
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -106,7 +111,7 @@ impl metrics::Recorder for MetricsRecorder {
     fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
 
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
-        Counter::from_arc(register(&self.counters, MetricKind::Counter, key))
+        Counter::from(register(&self.counters, MetricKind::Counter, key))
     }
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
@@ -116,7 +121,7 @@ impl metrics::Recorder for MetricsRecorder {
     }
 
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
-        Histogram::from_arc(register(&self.histograms, MetricKind::Histogram, key))
+        Histogram::from(register(&self.histograms, MetricKind::Histogram, key))
     }
 }
 

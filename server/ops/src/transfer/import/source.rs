@@ -151,8 +151,8 @@ fn parse(manifest: &str) -> anyhow::Result<Vec<String>> {
         // Names may be in quotes.
         let words = lines::split(line).with_context(|| format!("a quote is not closed: {line}"))?;
         let value = |name: &str| {
-            let mut pairs = words.chunks_exact(2);
-            pairs.find(|pair| pair[0] == name).map(|pair| &pair[1])
+            let mut pairs = words.as_chunks().0.iter();
+            pairs.find(|[key, _]| key == name).map(|[_, value]| value)
         };
         let (Some(name), Some(number), Some(kind)) = (value("file"), value("seq"), value("type"))
         else {

@@ -3,7 +3,6 @@
 //! The locator keeps polling while the link runs, because the stream does not show everything. A frozen master does not announce its
 //! successor, and a slot that migrates away shows only as deletions.
 
-use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -50,7 +49,7 @@ impl<'a> Locator<'a> {
         &mut self,
         entries: &mut EntryProposer<'_>,
         is_wanted: &(dyn Fn() -> bool + Sync),
-    ) -> anyhow::Result<Infallible> {
+    ) -> anyhow::Result<!> {
         let located = self.locate();
         if located.as_ref().is_err_and(anyhow::Error::is::<Stuck>) {
             // Only the newest link may record a stop, so become that link.

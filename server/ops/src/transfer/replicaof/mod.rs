@@ -37,7 +37,6 @@ mod stream;
 pub(crate) mod switch;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -102,7 +101,7 @@ struct LinkThreads {
 }
 
 /// Runs the links of the Regions that this node leads, and rolls back an interrupted switch.
-pub async fn keep_links(shared: &Arc<Shared>) -> Infallible {
+pub async fn keep_links(shared: &Arc<Shared>) -> ! {
     let (root, mut threads) = (shared.regions.root(), LinkThreads::default());
     loop {
         root.until_primary().await;
@@ -246,7 +245,7 @@ fn stop(entries: EntryProposer<'_>, cause: String) {
 fn run_link(
     entries: &mut EntryProposer<'_>,
     is_wanted: &(dyn Fn() -> bool + Sync),
-) -> anyhow::Result<Infallible> {
+) -> anyhow::Result<!> {
     let (shared, primary) = (entries.shared, entries.primary.clone());
     let (host, port) = (primary.host.as_str(), u16::try_from(primary.port)?);
     ensure!(

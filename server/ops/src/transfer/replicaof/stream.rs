@@ -4,7 +4,6 @@
 //! An offset is acknowledged only when its entry is committed. So WAIT at the primary means that a majority here has the write.
 //! Nothing is skipped: the stream is [`Stuck`] before a write that cannot be executed.
 
-use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, bail, ensure};
@@ -50,7 +49,7 @@ pub(super) fn run(
     keep_alive: KeepAlive,
     timeout: Duration,
     is_wanted: &dyn Fn() -> bool,
-) -> anyhow::Result<Infallible> {
+) -> anyhow::Result<!> {
     let mut splitter = Splitter::new(executed.clone());
     splitter.is_of_cluster = entries.primary.is_of_cluster();
     let (mut heard, mut acknowledged) = (Instant::now(), None::<Instant>);

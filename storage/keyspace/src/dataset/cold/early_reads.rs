@@ -154,7 +154,7 @@ impl EarlyReads {
     fn take_room(&self, bytes: usize) -> bool {
         let take = |room: usize| room.checked_sub(bytes);
         self.room_bytes
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, take)
             .is_ok()
     }
 

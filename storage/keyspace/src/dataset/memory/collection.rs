@@ -380,9 +380,9 @@ impl Records for ElementRecords<'_> {
             [] => self.write_set.put(&key, &[&head], is_new),
             [one] => self.write_set.put(&key, &[&head, one], is_new),
             parts => {
-                let mut all = smallvec::SmallVec::<[&[u8]; 8]>::with_capacity(parts.len() + 1);
+                let mut all = smallvec::SmallVec::<&[u8], 8>::with_capacity(parts.len() + 1);
                 all.push(&head);
-                all.extend_from_slice(parts);
+                all.extend_from_slice_copy(parts);
                 self.write_set.put(&key, &all, is_new);
             }
         }

@@ -25,7 +25,7 @@ pub(crate) fn visit_some<'s>(
         let first = if slot == from.slot { from.hash } else { 0 };
         for segment in table.segments_from(first) {
             let ahead = segment.hashed().filter(|(hash, _)| *hash >= first);
-            let mut entries: SmallVec<[(u32, &Entry); 64]> = ahead.collect();
+            let mut entries: SmallVec<(u32, &Entry), 64> = ahead.collect();
             entries.iter().for_each(|(_, entry)| entry.warm_cache());
             entries.sort_unstable_by_key(|(hash, _)| *hash);
             for (hash, entry) in entries {

@@ -17,13 +17,13 @@ const KEY_MAX_BYTES: usize = 32;
 /// Caches the positions of the announced keys, or else of the key that was looked up last.
 #[derive(Default)]
 pub(super) struct PositionCache {
-    known: SmallVec<[KnownPosition; WARM_KEYS]>,
+    known: SmallVec<KnownPosition, WARM_KEYS>,
     /// The index in `known` of the last lookup.
     current: usize,
 }
 
 struct KnownPosition {
-    key: SmallVec<[u8; KEY_MAX_BYTES]>,
+    key: SmallVec<u8, KEY_MAX_BYTES>,
     at: Position,
 }
 
@@ -38,7 +38,7 @@ impl PositionCache {
     #[inline]
     pub(super) fn announce(&mut self, key: &[u8], at: Position) {
         if key.len() <= KEY_MAX_BYTES && self.known.last().is_none_or(|known| *known.key != *key) {
-            let key = SmallVec::from_slice(key);
+            let key = SmallVec::from(key);
             self.known.push(KnownPosition { key, at });
         }
     }
@@ -67,7 +67,7 @@ impl PositionCache {
 pub(super) struct Unwritten {
     db: PhysicalDb,
     at: Position,
-    key: SmallVec<[u8; KEY_MAX_BYTES]>,
+    key: SmallVec<u8, KEY_MAX_BYTES>,
     /// The key did not exist before.
     is_new: bool,
 }
@@ -90,7 +90,7 @@ impl Txn<'_> {
         self.unwritten = Some(Unwritten {
             db,
             at,
-            key: SmallVec::from_slice(key),
+            key: SmallVec::from(key),
             is_new,
         });
     }

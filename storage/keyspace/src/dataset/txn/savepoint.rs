@@ -22,7 +22,7 @@ use crate::dataset::memory::entry::{Entry, Flat};
 /// The state to return to, besides that in the undo logs of the write sets.
 pub(super) struct Savepoint {
     /// The databases that were selected since, with their pending copies.
-    databases: SmallVec<[(PhysicalDb, PendingCopies); 1]>,
+    databases: SmallVec<(PhysicalDb, PendingCopies), 1>,
     changes: u64,
     expired_keys: u64,
 }

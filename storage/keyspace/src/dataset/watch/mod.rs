@@ -231,7 +231,7 @@ impl KeyWatcher {
 struct Watchers {
     /// The number of watchers. It is nearly always 0, and a change then costs one check.
     count: AtomicUsize,
-    by_place: Mutex<BTreeMap<u64, SmallVec<[KeyWatcher; 1]>>>,
+    by_place: Mutex<BTreeMap<u64, SmallVec<KeyWatcher, 1>>>,
 }
 
 impl Watchers {

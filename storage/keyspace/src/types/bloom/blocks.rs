@@ -118,10 +118,10 @@ impl Blocks {
     /// Sets the bits of an item. Their blocks and records are far apart in memory, so all are prefetched before the first is needed.
     #[inline]
     pub(super) fn set_all(&mut self, bits: impl Iterator<Item = Bit>, edit: &mut Edit<'_>) {
-        let bits: SmallVec<[Bit; WARM_KEYS]> = bits.collect();
+        let bits: SmallVec<Bit, WARM_KEYS> = bits.collect();
         for bits in bits.chunks(WARM_KEYS) {
             let numbers = bits.iter().map(|bit| (bit.at / BLOCK_BYTES) as u32);
-            let numbers: SmallVec<[u32; WARM_KEYS]> = numbers.collect();
+            let numbers: SmallVec<u32, WARM_KEYS> = numbers.collect();
             for number in &numbers {
                 cpu_cache::object(self.block(*number as usize));
             }

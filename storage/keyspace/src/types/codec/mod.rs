@@ -101,7 +101,7 @@ pub(super) fn are_different<'v>(elements: impl ExactSizeIterator<Item = &'v Vec<
     let count = elements.len();
     if count <= FEW {
         // Most collections are small: no set is made for them.
-        let elements: SmallVec<[&Vec<u8>; FEW]> = elements.collect();
+        let elements: SmallVec<&Vec<u8>, FEW> = elements.collect();
         let mut rest = elements.as_slice();
         while let Some((first, others)) = rest.split_first() {
             if others.contains(first) {

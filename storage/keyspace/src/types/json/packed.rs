@@ -246,7 +246,7 @@ pub(super) enum PackedChange<'a> {
 pub(super) struct Spot {
     pub(super) span: Range<usize>,
     /// Where the arrays and objects around it begin.
-    around: SmallVec<[usize; 8]>,
+    around: SmallVec<usize, 8>,
 }
 
 impl Spot {

@@ -71,10 +71,10 @@ impl PageKey {
 
     /// [`Self::to_record`] as hash and rest.
     #[inline]
-    pub(super) fn split(&self) -> (u32, SmallVec<[u8; 32]>) {
-        let mut rest = SmallVec::from_slice(&(self.number as u32).to_be_bytes());
+    pub(super) fn split(&self) -> (u32, SmallVec<u8, 32>) {
+        let mut rest = SmallVec::from(&(self.number as u32).to_be_bytes());
         if let Some(name) = &self.name {
-            rest.extend_from_slice(name);
+            rest.extend_from_slice_copy(name);
         }
         ((self.number >> u32::BITS) as u32, rest)
     }

@@ -54,7 +54,7 @@ pub struct Paged {
     /// The memory of `pages`.
     allocated: usize,
     /// The pages whose records are out of date.
-    changed: SmallVec<[PageKey; 1]>,
+    changed: SmallVec<PageKey, 1>,
     /// The pages that are gone, and may still have a record.
     removed: BTreeSet<PageKey>,
     is_part: bool,
@@ -215,7 +215,7 @@ impl Large for Paged {
             }
         }
         for keys in std::mem::take(&mut self.changed).chunks(WARM_KEYS) {
-            let records: SmallVec<[_; WARM_KEYS]> = keys.iter().map(PageKey::split).collect();
+            let records: SmallVec<_, WARM_KEYS> = keys.iter().map(PageKey::split).collect();
             if keys.len() > 1 {
                 edit.warm(records.iter().map(|(hash, rest)| (*hash, &rest[..])));
             }

@@ -86,12 +86,12 @@ fn count(input: &mut &[u8]) -> Option<usize> {
 }
 
 /// The rest of a key: numbers, and then a name or an id.
-fn rest(numbers: &[u64], end: &[u8]) -> SmallVec<[u8; 64]> {
+fn rest(numbers: &[u64], end: &[u8]) -> SmallVec<u8, 64> {
     let mut rest = SmallVec::new();
     for number in numbers {
-        rest.extend_from_slice(&number.to_be_bytes());
+        rest.extend_from_slice_copy(&number.to_be_bytes());
     }
-    rest.extend_from_slice(end);
+    rest.extend_from_slice_copy(end);
     rest
 }
 
@@ -140,14 +140,14 @@ impl GroupRecord {
         Some(record)
     }
 
-    pub(crate) fn encode(&self) -> SmallVec<[u8; 256]> {
-        let mut out = SmallVec::from_slice(&self.number.to_le_bytes());
-        out.extend_from_slice(&self.last_id.to_bytes());
-        out.extend_from_slice(&self.entries_read.unwrap_or(UNKNOWN).to_le_bytes());
+    pub(crate) fn encode(&self) -> SmallVec<u8, 256> {
+        let mut out = SmallVec::from(&self.number.to_le_bytes());
+        out.extend_from_slice_copy(&self.last_id.to_bytes());
+        out.extend_from_slice_copy(&self.entries_read.unwrap_or(UNKNOWN).to_le_bytes());
         if let Some(state) = &self.state {
             let (counts, (age, turn, newest)) = (&self.counts, state.newest);
             out.push(u8::from(state.is_indexed) | u8::from(state.is_unsaved) << 1);
-            out.extend_from_slice(
+            out.extend_from_slice_copy(
                 [newest, counts.first, counts.last]
                     .map(StreamId::to_bytes)
                     .as_flattened(),
@@ -164,7 +164,7 @@ impl GroupRecord {
                 consumers,
                 counts.oldest,
             ];
-            out.extend_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
+            out.extend_from_slice_copy(numbers.map(u64::to_le_bytes).as_flattened());
         }
         out
     }

@@ -255,7 +255,7 @@ fn read_group(kind: u8, log: &StreamLog, input: &mut &[u8], level: Level) -> Opt
     } else {
         // Any other negative number is a count that has passed the greatest signed number, as in Redis.
         let stored = string::read_length(input)?;
-        Some(stored as u64).filter(|_| stored != UNKNOWN)
+        (stored != UNKNOWN).then_some(stored as u64)
     };
     // Deliveries that are not yet assigned to a consumer.
     let mut deliveries = BTreeMap::new();

@@ -109,7 +109,7 @@ impl<T> Table<T> {
                 let accepted = windows == 1 || chance < count;
                 if count > 0 && (accepted || attempt == WINDOW_TRIES) {
                     let hash = self.pick_in(window, salt);
-                    let mut same: SmallVec<[&T; 1]> = self.with_hash(hash).collect();
+                    let mut same: SmallVec<&T, 1> = self.with_hash(hash).collect();
                     same.sort_unstable_by(|a, b| by_key(a, b));
                     let nth = chance.checked_rem(same.len()).unwrap_or(0);
                     return Ok(same.get(nth).map(|entry| (hash, *entry)));
@@ -136,10 +136,10 @@ impl<T> Table<T> {
         complete: &[HashRange],
         seeds: &[u64],
         by_key: impl Fn(&T, &T) -> Ordering,
-    ) -> SmallVec<[(u32, &T); USUAL_SEEDS]> {
+    ) -> SmallVec<(u32, &T), USUAL_SEEDS> {
         let windows = windows(self.len() + absent);
         let first_two = |&(mut seed): &u64| [random::next(&mut seed), random::next(&mut seed)];
-        let hashes: SmallVec<[u32; 4 * USUAL_SEEDS]> = seeds
+        let hashes: SmallVec<u32, { 4 * USUAL_SEEDS }> = seeds
             .iter()
             .flat_map(first_two)
             .map(|drawn| window(drawn, windows))
@@ -154,7 +154,7 @@ impl<T> Table<T> {
             let drawn = self.draw(absent, complete, &mut || random::next(&mut seed), &by_key);
             drawn.ok().flatten()
         };
-        let drawn: SmallVec<[_; USUAL_SEEDS]> = seeds.iter().filter_map(draw).collect();
+        let drawn: SmallVec<_, USUAL_SEEDS> = seeds.iter().filter_map(draw).collect();
         drawn
             .iter()
             .for_each(|(_, entry)| cpu_cache::object(*entry));

@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use clap::ValueEnum as _;
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tests::process::{Load, Server, free_port, until};
 

@@ -231,8 +231,8 @@ fn report_refused(check: &mut Check<'_>, spec: &Spec, refused: &[Sampled], faile
 /// Collects the option names from a reply to COMMAND DOCS.
 fn gather_options(docs: &Frame, options: &mut BTreeSet<String>) {
     let items = docs.as_slice().unwrap_or_default();
-    for pair in items.chunks_exact(2) {
-        if let (Some("token"), Some(word)) = (pair[0].as_str(), pair[1].as_str()) {
+    for [name, value] in items.as_chunks().0 {
+        if let (Some("token"), Some(word)) = (name.as_str(), value.as_str()) {
             options.insert(shown(word).to_ascii_uppercase());
         }
     }

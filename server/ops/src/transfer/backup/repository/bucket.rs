@@ -13,7 +13,6 @@ use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{CredentialProvider, ObjectStoreExt as _};
 use tokio::runtime::{self, Runtime};
-use tokio_rustls::rustls::crypto::ring;
 
 use super::role::IamRole;
 use super::variables::Variables;
@@ -130,7 +129,7 @@ impl Bucket {
     /// `place` is `bucket/folder`.
     pub(super) fn open(place: &str, backup: &BackupSettings) -> anyhow::Result<Self> {
         // HTTP clients take the ciphers of the process. An error says that they are set already.
-        let _ = ring::default_provider().install_default();
+        let _ = os::tls::default_provider().install_default();
         let (name, folder) = place.split_once('/').unwrap_or((place, ""));
         let variables = Variables::read(&backup.credentials_file)?;
         let role = IamRole::new(backup.role, &variables)?;

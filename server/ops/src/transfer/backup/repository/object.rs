@@ -92,10 +92,10 @@ impl Packer {
         let content = if format == SEALED {
             let (written_as, packed) = keys.open(name, rest)?;
             self.check_name(name, &written_as)?;
-            lz4_flex::decompress_size_prepended(&packed)
+            lz4_flex::block::decompress_size_prepended(&packed)
         } else {
             self.check_unencrypted_allowed(&keys, name, hash)?;
-            lz4_flex::decompress_size_prepended(rest)
+            lz4_flex::block::decompress_size_prepended(rest)
         };
         Ok(content.map_err(|_| corrupt())?.into())
     }
@@ -137,6 +137,7 @@ fn compress<'b>(content: &[u8], buffer: &'b mut Vec<u8>) -> anyhow::Result<&'b [
     let room = 4 + lz4_flex::block::get_maximum_output_size(content.len());
     buffer.resize(room.max(buffer.len()), 0);
     buffer[..4].copy_from_slice(&u32::try_from(content.len())?.to_le_bytes());
-    let len = lz4_flex::compress_into(content, &mut buffer[4..]).map_err(anyhow::Error::msg)?;
+    let len =
+        lz4_flex::block::compress_into(content, &mut buffer[4..]).map_err(anyhow::Error::msg)?;
     Ok(&buffer[..4 + len])
 }

@@ -30,7 +30,7 @@ pub(super) struct ChangedRecords {
     /// Whether these are members with scores.
     has_scores: bool,
     /// A record that has moved is listed twice, and its last place counts.
-    places: SmallVec<[RecordPlace; 2]>,
+    places: SmallVec<RecordPlace, 2>,
     in_order: OnceLock<Box<RecordPlaces>>,
     /// The order records that the checkpoint changes.
     by_score: OnceLock<Box<WrittenRecords>>,

@@ -274,9 +274,8 @@ impl Indexes {
     /// Notes that a key has changed.
     #[inline(never)]
     pub(super) fn note(&self, key: &[u8]) {
-        let covering = smallvec::SmallVec::<[_; COPIES]>::from_iter(
-            self.all.iter().filter(|it| it.covers(key)),
-        );
+        let covering =
+            smallvec::SmallVec::<_, COPIES>::from_iter(self.all.iter().filter(|it| it.covers(key)));
         let bytes = (KEY_BYTES + key.len()) * covering.len().div_ceil(COPIES);
         covering.iter().for_each(|it| it.note(key, bytes));
     }

@@ -211,7 +211,7 @@ impl ChunkedRecords {
         Some(found.map(|(key, value)| (key.clone(), value.clone())))
     }
 
-    fn rank_records(&self, place: RecordPlace) -> SmallVec<[(Bytes, Option<Bytes>); 2]> {
+    fn rank_records(&self, place: RecordPlace) -> SmallVec<(Bytes, Option<Bytes>), 2> {
         let member = self.score_change_at(place);
         let records = member.iter().flat_map(ScoreChange::rank_records);
         records.collect()
@@ -347,7 +347,7 @@ impl WriteSet {
     /// Prefetches the buckets and then the records of several keys, so that the waits overlap.
     #[inline]
     pub(crate) fn warm(&self, hashes: impl Iterator<Item = u32>) {
-        let hashes: SmallVec<[u32; cpu_cache::WARM_KEYS]> = hashes.collect();
+        let hashes: SmallVec<u32, { cpu_cache::WARM_KEYS }> = hashes.collect();
         hashes.iter().for_each(|&hash| self.warm_place(hash));
         hashes.iter().for_each(|&hash| self.warm_record(hash));
     }
@@ -497,7 +497,7 @@ impl WriteSet {
     pub(crate) fn put_shared(
         &mut self,
         key: &RecordKey<'_>,
-        head: SmallVec<[u8; 32]>,
+        head: SmallVec<u8, 32>,
         bytes: Arc<Vec<u8>>,
     ) {
         let place = self.place(key, 0, false);
@@ -675,7 +675,7 @@ impl WriteSet {
 /// A value that is shared, not copied.
 #[derive(Clone)]
 pub(crate) struct SharedValue {
-    pub(crate) head: SmallVec<[u8; 32]>,
+    pub(crate) head: SmallVec<u8, 32>,
     pub(crate) bytes: Arc<Vec<u8>>,
 }
 

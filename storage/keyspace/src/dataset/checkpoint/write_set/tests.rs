@@ -107,7 +107,7 @@ fn the_last_write_of_a_key_counts() {
     assert_eq!((set.large.len(), set.large_bytes), (marked, marked * 9000));
     let frozen = set.freeze(&[], |key| {
         Some(SharedValue {
-            head: SmallVec::from_slice(b"H"),
+            head: SmallVec::from(b"H"),
             bytes: Arc::new(key.to_vec()),
         })
     });

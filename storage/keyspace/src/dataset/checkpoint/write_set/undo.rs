@@ -45,7 +45,7 @@ struct SavedRecord {
 
 /// A large flat value, which may have been only in memory.
 struct SavedLarge {
-    head: SmallVec<[u8; 32]>,
+    head: SmallVec<u8, 32>,
     len: usize,
     /// The value after the changes of `blocks`.
     rest: Option<Arc<Vec<u8>>>,

@@ -20,7 +20,7 @@ impl ElementReader<'_> {
         let mut found = PartElements::default();
         let &Selection::Range { start, stop } = selection else {
             // The command needs either the whole string or only its length.
-            return Ok(Some(found).filter(|_| *selection != Selection::String));
+            return Ok((*selection != Selection::String).then_some(found));
         };
         let len = len_of_meta(meta)?;
         let from_start = |at: i64| match usize::try_from(at) {

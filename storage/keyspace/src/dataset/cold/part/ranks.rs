@@ -134,7 +134,7 @@ impl<'d> ElementReader<'d> {
         let Some(key) = self.layers.key_near(self.place, rank)? else {
             return Ok(None);
         };
-        let place = RankPlace::from_slice(key.split_at(ELEMENTS_PREFIX_BYTES).1);
+        let place = RankPlace::from(key.split_at(ELEMENTS_PREFIX_BYTES).1);
         Ok(self
             .known_rank(&place, effort)?
             .map(|before| (place, rank - before)))

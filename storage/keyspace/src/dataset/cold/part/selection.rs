@@ -19,7 +19,7 @@ pub(super) const WALKED_MAX: usize = 2048;
 pub(super) const DRAWN_MAX: usize = 32;
 
 /// Elements that a command names.
-pub type ElementNames<'a> = SmallVec<[&'a [u8]; 4]>;
+pub type ElementNames<'a> = SmallVec<&'a [u8], 4>;
 
 /// A key of a command, and the elements that the command needs there. The number of elements is always available.
 #[derive(Clone, Debug, PartialEq)]

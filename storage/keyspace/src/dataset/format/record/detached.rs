@@ -38,7 +38,7 @@ fn string_of(key: &[u8], record: &[u8]) -> Option<(Bytes, u64)> {
 }
 
 /// Turns the head of a flat value of `len` bytes into its key's whole record, if the value is to be detached.
-pub(crate) fn detach(head: &mut SmallVec<[u8; 32]>, len: usize, flushed_at: LogIndex) {
+pub(crate) fn detach(head: &mut SmallVec<u8, 32>, len: usize, flushed_at: LogIndex) {
     if let [format, flags, ..] = &mut head[..]
         && *flags & KIND_MASK == Kind::String.code()
         && len > ATTACHED_MAX_BYTES
@@ -55,7 +55,7 @@ pub(crate) fn detach(head: &mut SmallVec<[u8; 32]>, len: usize, flushed_at: LogI
 impl Stored {
     /// The engine key and the length of its string, if that is detached. `key` is its own engine key.
     pub(crate) fn detached_string(&self, key: &[u8]) -> Option<(Bytes, u64)> {
-        let input = &mut Some(&self.payload[..]).filter(|_| self.is_detached)?;
+        let input = &mut self.is_detached.then_some(&self.payload[..])?;
         let (ParsedKey::Meta { db, .. } | ParsedKey::Element { db, .. }) = parse_key(key).ok()?;
         let place = ElementPlace {
             slot: SLOT_COUNT - 1,

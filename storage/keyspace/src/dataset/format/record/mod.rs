@@ -304,14 +304,14 @@ pub(crate) fn decode_element(key: &Bytes, value: &Bytes) -> Result<(Bytes, Bytes
 
 /// The bytes that precede an element's payload.
 #[inline]
-pub(crate) fn element_head(rest: &[u8]) -> SmallVec<[u8; 32]> {
+pub(crate) fn element_head(rest: &[u8]) -> SmallVec<u8, 32> {
     let mut head = SmallVec::new();
     if rest.len() < LONG_KEY_BYTES {
         head.push(0);
     } else {
         head.push(LONG_MEMBER);
         put_varint(&mut head, rest.len() as u64);
-        head.extend_from_slice(rest);
+        head.extend_from_slice_copy(rest);
     }
     head
 }
@@ -394,7 +394,7 @@ pub(crate) struct RecordHeader<'a> {
 impl RecordHeader<'_> {
     /// Encodes the bytes that precede the payload.
     #[inline]
-    pub(crate) fn encode(&self) -> SmallVec<[u8; 32]> {
+    pub(crate) fn encode(&self) -> SmallVec<u8, 32> {
         let long = self.key.len() >= LONG_KEY_BYTES;
         let mut flags = self.kind.code() | self.encoding.code() << ENCODING_SHIFT;
         flags |= self.expire_at_ms.map_or(0, |_| EXPIRES);
@@ -408,7 +408,7 @@ impl RecordHeader<'_> {
         }
         if long {
             put_varint(&mut out, self.key.len() as u64);
-            out.extend_from_slice(self.key);
+            out.extend_from_slice_copy(self.key);
         }
         out
     }

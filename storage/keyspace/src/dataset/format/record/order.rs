@@ -15,7 +15,7 @@ use crate::dataset::format::record::{self, ELEMENTS_PREFIX_BYTES, LONG_MEMBER, O
 const NEGATIVE_ZERO: u8 = 1;
 
 /// A position in the order of a set's members: the part of a key after the incarnation. It need not belong to a member.
-pub(crate) type RankPlace = SmallVec<[u8; 32]>;
+pub(crate) type RankPlace = SmallVec<u8, 32>;
 
 /// Maps scores to integers in the same order. 0 and -0 map to the same integer.
 fn sortable(score: f64) -> u64 {
@@ -38,13 +38,13 @@ fn score_of(sortable: u64) -> f64 {
 
 /// The position before all members with this score. With `next`, the position after them.
 pub(crate) fn before_score(score: f64, next: bool) -> RankPlace {
-    SmallVec::from_slice(&(sortable(score) + u64::from(next)).to_be_bytes())
+    SmallVec::from(&(sortable(score) + u64::from(next)).to_be_bytes())
 }
 
 /// The place of a member.
 pub(crate) fn place_of(score: f64, member: &[u8]) -> RankPlace {
     let mut place = before_score(score, false);
-    place.extend_from_slice(member);
+    place.extend_from_slice_copy(member);
     place
 }
 
@@ -139,10 +139,10 @@ impl<'a> ScoreChange<'a> {
 }
 
 /// The hash and rest of the key of an element's expiry record, in [`super::ElementPlace::expiries`].
-pub(crate) fn expiry_key(at_ms: u64, hash: u32, rest: &[u8]) -> (u32, SmallVec<[u8; 64]>) {
+pub(crate) fn expiry_key(at_ms: u64, hash: u32, rest: &[u8]) -> (u32, SmallVec<u8, 64>) {
     let mut key = SmallVec::new();
-    key.extend_from_slice(&(at_ms as u32).to_be_bytes());
-    key.extend_from_slice(&hash.to_be_bytes());
-    key.extend_from_slice(rest);
+    key.extend_from_slice_copy(&(at_ms as u32).to_be_bytes());
+    key.extend_from_slice_copy(&hash.to_be_bytes());
+    key.extend_from_slice_copy(rest);
     ((at_ms >> 32) as u32, key)
 }

@@ -99,7 +99,7 @@ impl ListPart<'_> {
             _ if longest == from => [None, Some((End::Tail, from))],
             _ => [
                 Some((End::Head, from)),
-                Some((End::Tail, last)).filter(|_| to < len),
+                (to < len).then_some((End::Tail, last)),
             ],
         };
         for (end, goal) in scans.into_iter().flatten() {
