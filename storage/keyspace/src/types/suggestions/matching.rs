@@ -20,7 +20,11 @@ fn fold_letter(letter: char) -> char {
     match letter {
         _ if letter.is_ascii() => letter.to_ascii_lowercase(),
         // The dotless i is a letter of its own. Unicode still adds pairs of letters in these ranges.
-        'ı' | '\u{1c89}'..='\u{1c8f}' | '\u{a7c0}'..='\u{a7ff}' | '\u{10000}'.. => letter,
+        'ı'
+        | '\u{1c89}'..='\u{1c8f}'
+        | '\u{a7c0}'..='\u{a7ff}'
+        | '\u{ab6c}'..='\u{ab6f}'
+        | '\u{10000}'.. => letter,
         // The upper case joins letters with two lower forms, such as sigma.
         _ => lower(lower(letter).to_uppercase().next().unwrap_or(letter)),
     }
