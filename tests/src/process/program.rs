@@ -10,11 +10,12 @@ const OVERRIDE: &str = "TINYKV_BIN";
 /// The program, and its package.
 const NAME: &str = "tinykv-server";
 
-/// `target/PROFILE`, two levels above a test or an example.
+/// `target/PROFILE`. Cargo puts tests below its folder `build`, and examples into its folder `examples`.
 fn profile_folder() -> PathBuf {
     let running = std::env::current_exe().expect("a path");
-    let folder = running.ancestors().nth(2).expect("a profile's folder");
-    folder.to_owned()
+    let mut folders = running.ancestors().skip(1);
+    folders.find(|it| it.ends_with("build") || it.ends_with("examples"));
+    folders.next().expect("a profile's folder").to_owned()
 }
 
 /// The program that `TINYKV_BIN` names, or else the one that was built with the tests.
