@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
-use keyspace::dataset::{Capture, Checkpoint, Dataset, RECORD_FORMAT};
+use keyspace::dataset::{Capture, Checkpoint, CheckpointDone, Dataset, RECORD_FORMAT};
 use parking_lot::{Mutex, RwLock};
 use storage::ids::{LogIndex, Term};
 use storage::proto::command::RaftCmdRequest;
@@ -54,10 +54,43 @@ pub struct MemoryOnlyStatus {
     pub was_on: bool,
     /// Where the keys are.
     pub keys: KeyState,
+    /// The last durable checkpoint, or the one under way, lacks values.
+    pub is_checkpoint_partial: bool,
     /// How often the Region has begun empty, because a majority had lost its keys.
     pub resets: u64,
     /// The logical time of the last of these.
     pub reset_ms: u64,
+}
+
+impl MemoryOnlyStatus {
+    /// Where a crash would find the keys. After a fill, they are on disk only when the next checkpoint is durable.
+    pub fn durable_keys(self) -> KeyState {
+        match self.keys {
+            KeyState::Disk if self.is_checkpoint_partial => KeyState::Saving { percent: 99 },
+            keys => keys,
+        }
+    }
+
+    fn update(&mut self, dataset: &Dataset) {
+        let applied = dataset.apply_state();
+        *self = Self {
+            is_on: dataset.is_memory_only(),
+            was_on: applied.is_memory_only.is_some(),
+            keys: match dataset.fill_progress() {
+                Some((done, all)) => KeyState::Saving {
+                    percent: done * 100 / all.max(1),
+                },
+                None if dataset.is_witness() => KeyState::Lost,
+                None if dataset.omits_values() => KeyState::Memory,
+                None => KeyState::Disk,
+            },
+            // The apply state describes the last checkpoint that has begun.
+            is_checkpoint_partial: applied.is_partial
+                || (self.is_checkpoint_partial && dataset.is_checkpointing()),
+            resets: applied.resets,
+            reset_ms: applied.reset_ms,
+        };
+    }
 }
 
 /// The state that needs no lock of the Region.
@@ -197,26 +230,9 @@ impl MemoryOnly {
 
     pub(crate) fn note(&self, dataset: &Dataset) {
         self.is_witness.store(dataset.is_witness(), SeqCst);
-        *self.status.lock() = status_of(dataset);
+        self.status.lock().update(dataset);
         let resets = dataset.apply_state().resets;
         (self.resets).send_if_modified(|known| std::mem::replace(known, resets) != resets);
-    }
-}
-
-fn status_of(dataset: &Dataset) -> MemoryOnlyStatus {
-    MemoryOnlyStatus {
-        is_on: dataset.is_memory_only(),
-        was_on: dataset.apply_state().is_memory_only.is_some(),
-        keys: match dataset.fill_progress() {
-            Some((done, all)) => KeyState::Saving {
-                percent: done * 100 / all.max(1),
-            },
-            None if dataset.is_witness() => KeyState::Lost,
-            None if dataset.omits_values() => KeyState::Memory,
-            None => KeyState::Disk,
-        },
-        resets: dataset.apply_state().resets,
-        reset_ms: dataset.apply_state().reset_ms,
     }
 }
 
@@ -243,7 +259,7 @@ impl Machine {
             shared.may_omit.load(SeqCst) && (dataset.omits_values() || !shared.must_save());
         let limit_bytes = dataset.checkpoint_bytes(checkpoint_bytes);
         let has_stepped = dataset.step_records(may_omit, limit_bytes);
-        *status = status_of(&dataset);
+        status.update(&dataset);
         has_stepped
     }
 
@@ -271,6 +287,13 @@ impl Machine {
             *self.memory_only.snapshot.lock() = SnapshotOrder::Ready(Box::new(source));
         }
         checkpoint
+    }
+
+    /// [`Dataset::checkpoint_done`], which also updates [`MemoryOnly::status`].
+    pub fn checkpoint_done(&self, dataset: &mut Dataset, done: CheckpointDone) -> bool {
+        let has_flushed = dataset.checkpoint_done(done);
+        self.memory_only.note(dataset);
+        has_flushed
     }
 
     /// Passes over a stub, or over an entry that a witness cannot execute. It executes only the parts that a Reset keeps.
@@ -349,5 +372,56 @@ impl Machine {
         dataset.forget_changes();
         self.note_cold(dataset);
         self.note_replaced(dataset)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use keyspace::dataset::DatasetOptions;
+    use storage::engine::memory::MemoryEngine;
+    use storage::ids::FIRST_REGION;
+
+    use super::*;
+
+    const LIMIT_BYTES: usize = 1 << 20;
+
+    #[test]
+    fn keys_count_as_on_disk_only_when_a_restart_would_find_them() {
+        let engine = MemoryEngine::new();
+        let open = || {
+            Dataset::open(FIRST_REGION, engine.clone(), DatasetOptions::default())
+                .expect("a data set")
+        };
+        let machine = Machine::new(Arc::new(RwLock::new(open())));
+        let keys = || machine.memory_only().status().durable_keys();
+        let freeze = || machine.change().freeze().expect("a checkpoint is due");
+        let complete = |checkpoint: Checkpoint| {
+            let done = checkpoint.run(&*engine).expect("it is written");
+            machine.checkpoint_done(&mut machine.change(), done);
+        };
+
+        machine.memory_only().allow_omitting(true);
+        assert!(machine.step_records(LIMIT_BYTES));
+        complete(freeze());
+        assert_eq!(keys(), KeyState::Memory);
+
+        machine.memory_only().allow_omitting(false);
+        let mut dataset = machine.change();
+        while let Some(cleanup) = dataset.next_cleanup() {
+            dataset.cleanup_done(cleanup.run(&*engine).expect("it is written"));
+        }
+        drop(dataset);
+        while machine.step_records(LIMIT_BYTES) {}
+        assert!(machine.memory_only().is_saved());
+        assert_eq!(keys(), KeyState::Saving { percent: 99 });
+
+        let full = freeze();
+        machine.memory_only().note(&machine.change());
+        assert!(open().is_witness());
+        assert_eq!(keys(), KeyState::Saving { percent: 99 });
+
+        complete(full);
+        assert!(!open().is_witness());
+        assert_eq!(keys(), KeyState::Disk);
     }
 }

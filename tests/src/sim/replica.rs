@@ -132,7 +132,7 @@ impl Running {
 
     fn checkpoint_done(&self, done: CheckpointDone) -> storage::Result<()> {
         let mut dataset = self.machine.dataset().write();
-        dataset.checkpoint_done(done);
+        self.machine.checkpoint_done(&mut dataset, done);
         if let Some(digest) = self.worker.filled_digest {
             // A digest would miss an old record in a slot without keys.
             let (durable, flushed) = (dataset.durable()?, FlushedRecords::default());

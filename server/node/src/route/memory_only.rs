@@ -9,7 +9,11 @@ impl Regions {
     /// replicas are.
     pub fn memory_only(&self) -> MemoryOnlyStatus {
         let (of_root, root) = (self.root.memory_only(), self.root.shard());
-        let states: Vec<_> = self.each().iter().map(|it| it.memory_only().keys).collect();
+        let states: Vec<_> = self
+            .each()
+            .iter()
+            .map(|it| it.memory_only().durable_keys())
+            .collect();
         MemoryOnlyStatus {
             keys: combined(&states),
             resets: of_root.resets + root.map().all_resets,

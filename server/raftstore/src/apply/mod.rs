@@ -561,7 +561,10 @@ impl ApplyWorker {
     fn on_checkpoint_done(&mut self, done: CheckpointDone) {
         self.has_clean = true;
         let (flushed, index) = self.after_disk_write(|dataset| {
-            (dataset.checkpoint_done(done), dataset.checkpoint_index())
+            (
+                self.machine.checkpoint_done(dataset, done),
+                dataset.checkpoint_index(),
+            )
         });
         self.checkpointing = false;
         self.last_checkpoint = Instant::now();
