@@ -196,17 +196,17 @@ async fn serve(
     let how = tokio::select! {
         accepted = accept => return accepted.map(|()| ExitReason::Stopped),
         failed = seeding.run_until(become_ready(shared, settings, &left, addresses)) => match failed? {},
-        never = admin::watch::run(shared) => match never {},
-        never = sharding::run(shared) => match never {},
-        never = replicaof::keep_links(shared) => match never {},
-        never = shared.regions.for_each_region(async |region| cold_expiry::sweep(&region).await) => match never {},
-        never = cache::keep_room(shared) => match never {},
-        never = follow_root::run(shared) => match never {},
-        never = announce::keep_address(shared) => match never {},
-        never = rejoin::when_removed(shared, identity.is_vacant) => match never {},
-        never = record::keep_current(shared) => match never {},
-        never = rivals::run(shared, identity) => match never {},
-        never = tls::keep_current(&shared.store.tls, || shared.store.config.load().tls.clone()) => match never {},
+        never = admin::watch::run(shared) => never,
+        never = sharding::run(shared) => never,
+        never = replicaof::keep_links(shared) => never,
+        never = shared.regions.for_each_region(async |region| cold_expiry::sweep(&region).await) => never,
+        never = cache::keep_room(shared) => never,
+        never = follow_root::run(shared) => never,
+        never = announce::keep_address(shared) => never,
+        never = rejoin::when_removed(shared, identity.is_vacant) => never,
+        never = record::keep_current(shared) => never,
+        never = rivals::run(shared, identity) => never,
+        never = tls::keep_current(&shared.store.tls, || shared.store.config.load().tls.clone()) => never,
         how = stop::until_requested(shared) => how?,
     };
     stop::finish(shared, how).await;
@@ -258,7 +258,7 @@ async fn become_ready(
         };
         tokio::select! {
             imported = import::run(shared, order, importing) => imported?,
-            never = supervisor::report_progress(settings, || shared.imports.progress()) => match never {},
+            never = supervisor::report_progress(settings, || shared.imports.progress()) => never,
         };
         shared.imports.block_clients(false);
     }

@@ -63,7 +63,7 @@ pub(super) async fn until_requested(shared: &Shared) -> anyhow::Result<StopMode>
     Ok(tokio::select! {
         () = save_keys(shared, &regions) => how,
         () = report_saving(shared) => StopMode::Now,
-        never = supervisor::report_progress(&settings, || Some(progress(shared))) => match never {},
+        never = supervisor::report_progress(&settings, || Some(progress(shared))) => never,
         _ = stop.wait_for(|stop| *stop == StopMode::Now) => StopMode::Now,
     })
 }

@@ -129,7 +129,7 @@ pub fn starting_while<T: Send>(
         runtime.block_on(async {
             tokio::select! {
                 result = result => result?,
-                never = report_progress(settings, || Some(status())) => match never {},
+                never = report_progress(settings, || Some(status())) => never,
             }
         })
     })

@@ -71,9 +71,9 @@ pub async fn serve(shared: Arc<Shared>) {
     };
     let feed = async |remote| drop(tokio::spawn(feeds::follow(Arc::clone(&shared), remote)));
     tokio::select! {
-        never = shared.regions.for_each_region(begin) => match never {},
-        never = shared.regions.for_each_remote(feed) => match never {},
-        never = pubsub::follow_ends(&shared) => match never {},
+        never = shared.regions.for_each_region(begin) => never,
+        never = shared.regions.for_each_remote(feed) => never,
+        never = pubsub::follow_ends(&shared) => never,
     }
 }
 

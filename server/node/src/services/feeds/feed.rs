@@ -41,7 +41,7 @@ pub(in crate::services) async fn follow(shared: Arc<Shared>, remote: Arc<RemoteR
     };
     feed.note_met(0);
     tokio::select! {
-        never = feed.run() => match never {},
+        never = feed.run() => never,
         () = remote.ended() => {}
     }
     shared.feeds.met.send_modify(|met| {

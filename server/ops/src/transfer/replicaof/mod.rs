@@ -113,7 +113,7 @@ pub async fn keep_links(shared: &Arc<Shared>) -> ! {
         };
         tokio::select! {
             () = while_it_copies => shared.link.forget(),
-            never = link::ask_others(shared) => match never {},
+            never = link::ask_others(shared) => never,
         }
     }
 }
