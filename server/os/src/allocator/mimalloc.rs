@@ -288,6 +288,27 @@ mod tests {
 
     #[expect(unsafe_code, reason = "it is what is tested")]
     #[test]
+    fn blocks_that_a_census_ignores_share_no_page() {
+        let (_, smallest_page) = PAGE_KINDS[0];
+        for size in [90_000, 200_000, 400_000] {
+            assert_eq!(page_bytes(size), None);
+            let layout = Layout::from_size_align(size, 1).expect("it is valid");
+            // SAFETY: the size is not zero; freed below.
+            let mut blocks = Vec::from_iter((0..40).map(|_| unsafe { Mimalloc.alloc(layout) }));
+            blocks.sort_unstable();
+            for [block, next] in blocks.array_windows() {
+                let last_page = (block.addr() + size - 1) / smallest_page;
+                assert!(last_page < next.addr() / smallest_page, "{size} bytes");
+            }
+            for block in blocks {
+                // SAFETY: allocated above, with this layout.
+                unsafe { Mimalloc.dealloc(block, layout) };
+            }
+        }
+    }
+
+    #[expect(unsafe_code, reason = "it is what is tested")]
+    #[test]
     fn a_shrunk_block_moves_and_keeps_its_bytes() {
         for align in [1, 8, 64] {
             let layout = Layout::from_size_align(1200, align).expect("it is valid");
