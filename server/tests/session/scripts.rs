@@ -103,9 +103,15 @@ fn errors_name_the_script_and_undo_nothing() {
         assert!(reply.starts_with(expected), "{script}: {reply}");
     }
     assert_eq!(client.text("GET written"), "1");
+    for key_count in ["0", "-1", "x"] {
+        assert_eq!(
+            client.text(&format!("EVALSHA x {key_count}")),
+            "NOSCRIPT No matching script. Please use EVAL."
+        );
+    }
     assert_eq!(
-        client.text("EVALSHA x 0"),
-        "NOSCRIPT No matching script. Please use EVAL."
+        client.text(&format!("EVALSHA {} -1", "x".repeat(40))),
+        "ERR Number of keys can't be negative"
     );
     assert_eq!(
         client.text("EVAL return"),

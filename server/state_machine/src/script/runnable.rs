@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use commands::error::{CommandError, CommandResult};
 use commands::script::{self, Compiled, Given, NamedBy};
-use keyspace::dataset::{Dataset, Program};
+use keyspace::dataset::{Dataset, Digest, Program};
 use lua::{Edition, Host, Run};
 use resp::Writer;
 
@@ -107,6 +107,7 @@ fn known(
 }
 
 /// Finds the script or function, and parses its keys and arguments. As in Redis, a function is looked up first, and a script last.
+/// Only the length of a digest is checked before the keys.
 pub(crate) fn named<'a>(
     dataset: &Dataset,
     program: script::Program,
@@ -115,6 +116,9 @@ pub(crate) fn named<'a>(
     if program.named_by == NamedBy::Function {
         let found = known(dataset, program, args[1])?;
         return Ok((found, Given::of_function(args)?));
+    }
+    if program.named_by == NamedBy::Digest && args[1].len() != 2 * size_of::<Digest>() {
+        return Err(CommandError::NO_SCRIPT);
     }
     let given = Given::of(args)?;
     Ok((known(dataset, program, args[1])?, given))
