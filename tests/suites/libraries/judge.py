@@ -44,7 +44,7 @@ def problems(library: str, ours: Results, theirs: Results, is_sample: bool) -> I
     for name in sorted(compared ^ theirs.keys()):
         yield f"a result on one server only: {name}"
     if not is_sample:
-        known = {without_parameters(result.test) for result in ours.values()}
+        known = {name for result in ours.values() for name in (result.test, without_parameters(result.test))}
         for test in sorted(left_out.reasons.keys() - known):
             yield f"left out, but there is no such test: {test}"
     passed = min(len(having("passed", results)) for results in (ours, theirs))

@@ -66,7 +66,7 @@ class LeftOut:
         self.if_sharded = {line.split()[1] for line in sharded if line.startswith(f"{library}: ")}
 
     def reason(self, test: str) -> str:
-        return self.reasons.get(without_parameters(test), "")
+        return self.reasons.get(test) or self.reasons.get(without_parameters(test), "")
 
     def excuses(self, test: str) -> bool:
         is_named = any(fnmatchcase(without_parameters(test), pattern) for pattern in self.if_sharded)
