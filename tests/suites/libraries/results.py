@@ -56,6 +56,11 @@ def without_parameters(test: str) -> str:
     return test.partition("[")[0]
 
 
+def names_of(test: str) -> tuple[str, ...]:
+    """What a list may call the test, the most specific name first."""
+    return test, without_parameters(test), test.partition("::")[0]
+
+
 class LeftOut:
     """The list of one library."""
 
@@ -63,17 +68,21 @@ class LeftOut:
         lines = (HERE / f"{library}.left-out").read_text().splitlines()
         self.reasons = dict(line.split(" -- ", 1) for line in lines if line and line[0] != "#")
         sharded = (HERE / "sharded.left-out").read_text().splitlines() if "SHARDED_NODES" in os.environ else []
-        self.if_sharded = {line.split()[1] for line in sharded if line.startswith(f"{library}: ")}
+        prefix = f"{library}: "
+        self.if_sharded = dict(line.removeprefix(prefix).split(" -- ", 1) for line in sharded if line.startswith(prefix))
 
     def reason(self, test: str) -> str:
-        return self.reasons.get(test) or self.reasons.get(without_parameters(test), "")
+        return next((self.reasons[name] for name in names_of(test) if name in self.reasons), "")
+
+    def reason_if_sharded(self, test: str) -> str:
+        matching = (reason for pattern, reason in self.if_sharded.items() if fnmatchcase(without_parameters(test), pattern))
+        return next(matching, "")
 
     def excuses(self, test: str) -> bool:
-        is_named = any(fnmatchcase(without_parameters(test), pattern) for pattern in self.if_sharded)
-        return is_named or (bool(self.reason(test)) and not self.isolates(test))
+        return bool(self.reason_if_sharded(test)) or (bool(self.reason(test)) and not self.isolates(test))
 
     def forbids(self, test: str) -> bool:
-        return self.reason(test).startswith("not begun: ")
+        return any(reason.startswith("not begun: ") for reason in (self.reason(test), self.reason_if_sharded(test)))
 
     def isolates(self, test: str) -> bool:
         return self.reason(test).startswith("alone: ")
