@@ -7,7 +7,7 @@ from pathlib import Path
 from textwrap import indent
 from typing import get_args
 
-from results import LeftOut, Outcome, Result, is_of_modules, names_of, saved, without_parameters
+from results import LeftOut, Outcome, Result, is_of_modules, saved, without_parameters
 
 # A little under the usual counts. With fewer, the setup is broken.
 MIN_PASSED = {"redis-py": 2400, "fakeredis": 1800, "redis-rs": 550}
@@ -44,8 +44,7 @@ def problems(library: str, ours: Results, theirs: Results, is_sample: bool) -> I
     for name in sorted(compared ^ theirs.keys()):
         yield f"a result on one server only: {name}"
     if not is_sample:
-        known = {name for result in ours.values() for name in names_of(result.test)}
-        for test in sorted(left_out.reasons.keys() - known):
+        for test in left_out.stale_entries({result.test for result in ours.values()}):
             yield f"left out, but there is no such test: {test}"
     passed = min(len(having("passed", results)) for results in (ours, theirs))
     least = MIN_PASSED_IN_SAMPLE if is_sample else MIN_PASSED[library]

@@ -61,6 +61,11 @@ def names_of(test: str) -> tuple[str, ...]:
     return test, without_parameters(test), test.partition("::")[0]
 
 
+def matches(pattern: str, test: str) -> bool:
+    """Whether a pattern of sharded.left-out names the test. A bracket is literal, because it encloses the parameters."""
+    return any(fnmatchcase(name, pattern.replace("[", "[[]")) for name in names_of(test))
+
+
 class LeftOut:
     """The list of one library."""
 
@@ -75,8 +80,13 @@ class LeftOut:
         return next((self.reasons[name] for name in names_of(test) if name in self.reasons), "")
 
     def reason_if_sharded(self, test: str) -> str:
-        matching = (reason for pattern, reason in self.if_sharded.items() if fnmatchcase(without_parameters(test), pattern))
-        return next(matching, "")
+        return next((reason for pattern, reason in self.if_sharded.items() if matches(pattern, test)), "")
+
+    def stale_entries(self, tests: set[str]) -> list[str]:
+        """The entries of both lists that name none of these tests."""
+        stale = self.reasons.keys() - {name for test in tests for name in names_of(test)}
+        stale |= {pattern for pattern in self.if_sharded if not any(matches(pattern, test) for test in tests)}
+        return sorted(stale)
 
     def excuses(self, test: str) -> bool:
         return bool(self.reason_if_sharded(test)) or (bool(self.reason(test)) and not self.isolates(test))

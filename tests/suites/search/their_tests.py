@@ -60,7 +60,7 @@ def problems(library: str, results: Results) -> Iterator[str]:
     for name in sorted(having("failed", results)):
         if not left_out.excuses(results[name].test):
             yield f"{name}\n{indent(results[name].detail.strip()[-DETAIL_CHARS:], ' ' * 6)}"
-    for test in sorted(left_out.reasons.keys() - {without_parameters(result.test) for result in results.values()}):
+    for test in left_out.stale_entries({result.test for result in results.values()}):
         yield f"left out, but there is no such test: {test}"
     passed, least = len(having("passed", results)), LIBRARIES[library].min_passed
     if passed < least:
