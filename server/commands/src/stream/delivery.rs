@@ -70,8 +70,10 @@ impl Delivery<'_> {
         let is_new = stream.see_consumer(self.group, self.consumer, now_ms, false, edit);
         let answered = match wanted {
             GroupRead::New => self.new_entries(stream, edit, meter, out),
-            GroupRead::Pending(after) => write_key(self.key, meter, out)
-                .then(|| self.pending_entries(after, stream, edit, meter, out)),
+            GroupRead::Pending(after) => {
+                write_key(self.key, out);
+                Some(self.pending_entries(after, stream, edit, meter, out))
+            }
         };
         (answered, is_new)
     }
@@ -102,9 +104,10 @@ impl Delivery<'_> {
         let mut claimable = claimable.into_iter().flatten().take(self.count).peekable();
         let first = group.last_id.next();
         let first = first.filter(|first| view.last_entry_id() >= Some(*first));
-        if (first.is_none() && claimable.peek().is_none()) || !write_key(self.key, meter, out) {
+        if first.is_none() && claimable.peek().is_none() {
             return None;
         }
+        write_key(self.key, out);
         let (start, mut claimed, mut new) = (out.mark(), Vec::new(), Vec::new());
         for (entry, pending) in claimable {
             if self.is_full(claimed.len(), start, out) || !meter.admits_entry(out) {

@@ -253,10 +253,17 @@ fn delivered_by_reply(
 ) -> Result<()> {
     let (name, consumer) = request.group.unwrap_or_default();
     for key in request.keys.iter().filter(|_| write.has_event) {
-        effects.push(
-            txn.db(),
-            &[b"XGROUP", b"CREATECONSUMER", key, name, consumer],
-        );
+        // A full reply ends the command before it creates the consumer in the later streams.
+        let object = txn.view().peek_part(key, || {
+            needs::of_group(name, [GroupNeed::Consumer(consumer.into())])
+        })?;
+        let group = GroupEffects::of(object.as_ref(), key, name);
+        if group.is_some_and(|it| it.group.consumers.contains_key(consumer)) {
+            effects.push(
+                txn.db(),
+                &[b"XGROUP", b"CREATECONSUMER", key, name, consumer],
+            );
+        }
     }
     let reply = write.decoded_reply();
     let streams: Vec<(&Frame, &Frame)> = match &reply {

@@ -14,7 +14,7 @@ use super::super::positions::Keys;
 use super::super::traits::NewerForm;
 use super::super::waiting::{self, Blocking, Ready, Want};
 use super::super::work::{self, EDITED_FROM_ONE_IN};
-use super::cap::{ReplyCap, ReplyMeter};
+use super::cap::ReplyCap;
 use super::delivery::{Delivery, GroupRead};
 use super::{limits, look, needs, parse, stream, write_entry};
 use crate::budget::Budget;
@@ -151,18 +151,12 @@ fn only_of_group(option: &str, in_group: bool) -> CommandResult {
     )))
 }
 
-/// Begins the reply for one stream. Writes nothing and returns false if no entry would fit after the key.
-pub(super) fn write_key(key: &[u8], meter: &ReplyMeter, out: &mut Writer<'_>) -> bool {
-    let start = out.mark();
+/// Begins the reply for one stream.
+pub(super) fn write_key(key: &[u8], out: &mut Writer<'_>) {
     if out.protocol() == resp::Protocol::Resp2 {
         out.array(2);
     }
     out.bulk(key);
-    let fits = !meter.is_full(out);
-    if !fits {
-        out.truncate(start);
-    }
-    fits
 }
 
 /// Ends the reply for all streams.
@@ -294,6 +288,9 @@ pub(super) fn xread(
     let (start, mut streams) = (out.mark(), 0);
     let mut meter = request.cap.meter(start);
     for (key, after) in request.keys.iter().zip(after) {
+        if meter.is_full(out) {
+            break;
+        }
         let object = ctx.view.peek(key)?;
         let Some(object) = &object else {
             continue;
@@ -308,9 +305,7 @@ pub(super) fn xread(
                 return Ok(());
             }
             Budget::of(&ctx.view).check_reply(out, start)?;
-            if !write_key(key, &meter, out) {
-                break;
-            }
+            write_key(key, out);
             let (first_entry, mut count) = (out.mark(), 0);
             for entry in entries().take(request.count) {
                 if !meter.admits_entry(out) {
@@ -362,6 +357,9 @@ pub(super) fn xreadgroup(
         false => Vec::new(),
     };
     for (nth, (key, wanted)) in request.keys.iter().zip(wanted).enumerate() {
+        if meter.is_full(out) {
+            break;
+        }
         if let Some(step) = steps.get(nth)
             && let Some(reply) = work::replay(ctx.txn, step, out.protocol(), true)?
         {
