@@ -223,6 +223,12 @@ fn a_write_of_a_newer_feature_stops_a_link_and_an_import() {
             restore("k", &payload(b"\x17\x01v", 81)),
             "path hashes of Valkey 9.2",
         ),
+        (commands("MOVE k 1 REPLACE"), "MOVE with 3 arguments"),
+        (
+            commands("CMS.INITBYDIM k 9 2 CELL_SIZE 1"),
+            "CMS.INITBYDIM with 5 arguments",
+        ),
+        (commands("SETRANGE k"), "SETRANGE with 1 arguments"),
     ] {
         let transaction = [commands("MULTI; SET half 1"), write, commands("EXEC")].concat();
         follow(copy, &primary);

@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::sync::mpsc::SyncSender;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use bytes::{Buf, BytesMut};
 use keyspace::rdb::NewerFeature;
 use resp::{Limits, Request, RequestParser};
@@ -225,12 +225,19 @@ fn take(
             feature.explain()
         );
     }
-    if Call::find(args).is_none() {
+    let Some(call) = Call::find(args) else {
         bail!(
             "the command at byte {at}, {}, does not exist here: a module or a newer server has written it. {AS_KEYS}",
             args[0].escape_ascii()
         );
-    }
+    };
+    // Handlers rely on this check, and would ignore the extra option of a newer server.
+    ensure!(
+        call.command.spec.accepts(args.len()),
+        "the command at byte {at} is {} with {} arguments, a form that does not exist here. {AS_KEYS}",
+        args[0].escape_ascii(),
+        args.len() - 1
+    );
     batch.push(at, args);
     match batch.commands.len() < BATCH_BYTES {
         true => Ok(()),
