@@ -12,12 +12,29 @@ const AFTER_REDIS_8_8: u32 = 80_900;
 /// Corrects one command. `module` tells the version of the server, if that is known.
 pub(super) fn correct(args: &mut Arguments<'_>, module: Option<JsonModule>) {
     drop_propagated_limit(args);
+    drop_top_k_seed(args);
     if module.is_none_or(|it| it.version >= AFTER_REDIS_8_8) {
         move_appended_timestamp(args);
     } else if adds_zero_score(args) {
         // The primary has only created the key. An empty string has that effect here.
         args[2] = b"";
     }
+}
+
+/// Redis 8.12 replicates a Top-K write under an internal name, with the seed of its random numbers after the key. TinyKV picks its own
+/// random numbers, as it does for the writes of older servers.
+fn drop_top_k_seed(args: &mut Arguments<'_>) {
+    let [name, _key, _seed, ..] = &mut args[..] else {
+        return;
+    };
+    *name = if name.eq_ignore_ascii_case(b"TOPK._ADD_SEEDED") {
+        b"TOPK.ADD"
+    } else if name.eq_ignore_ascii_case(b"TOPK._INCRBY_SEEDED") {
+        b"TOPK.INCRBY"
+    } else {
+        return;
+    };
+    args.remove(2);
 }
 
 /// Redis 8.10 appends the time to an increment that has none. After LABELS, a new series would take it for one more label.
@@ -61,6 +78,18 @@ mod tests {
             }
         }
         assert_eq!(corrected(appended, Some(JsonModule::REDIS_8_8)), appended);
+    }
+
+    #[test]
+    fn seeded_top_k_writes_become_ordinary_ones() {
+        for (sent, executed) in [
+            ("TOPK._ADD_SEEDED k 77 a b", "TOPK.ADD k a b"),
+            ("topk._incrby_seeded k 77 a 5", "TOPK.INCRBY k a 5"),
+            ("TOPK.ADD k 77 a", "TOPK.ADD k 77 a"),
+            ("TOPK._ADD_SEEDED k", "TOPK._ADD_SEEDED k"),
+        ] {
+            assert_eq!(corrected(sent, None), executed);
+        }
     }
 
     #[test]
