@@ -52,4 +52,10 @@ impl JsonModule {
     pub fn keeps_empty_root(self) -> bool {
         self.is_of_valkey || self.version < 80_000
     }
+
+    /// Whether a directive can make its writes create the missing objects on their path, as from Redis 8.12 on. The release candidates of
+    /// 8.12 have the versions 8.11.x.
+    pub fn can_create_paths(self) -> bool {
+        !self.is_of_valkey && self.version >= 81_100
+    }
 }

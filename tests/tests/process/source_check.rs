@@ -486,6 +486,17 @@ fn features_of_redis_8_12_are_named() {
             "- features (OBSTACLE): SPERSIST",
         ],
     );
+    let modules = vec![
+        ("CONFIG GET json", words("name yes")),
+        ("TYPE", line("+CMSk-TYPE")),
+    ];
+    assert_has(
+        &report(none, "", modules),
+        &[
+            "OBSTACLE features: Count-Min sketches of Redis 8.12: keys in the sample (1)",
+            "OBSTACLE features: JSON paths of Redis 8.12: json-auto-create-deep-paths yes",
+        ],
+    );
     for (encoding, finding) in [
         (
             bulk("listpackex"),
@@ -543,6 +554,8 @@ fn features_of_valkey_9_2_are_named() {
             "warning features: ACL roles of Valkey 9.2: 2",
         ],
     );
+    let checked_before = check_newer(&server, "valkey_version:9.2.0", "acl|roles", vec![]);
+    assert_has(&checked_before, &["ok commands: exist here"]);
 }
 
 #[test]

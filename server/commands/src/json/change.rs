@@ -204,6 +204,7 @@ impl<'a> EachMatch<'a> {
     ) -> CommandResult<Checked<'v, R>> {
         let meter = &self.rules.meter;
         let ways = Path::parse(self.path, self.rules)?.ways(root, self.rules)?;
+        self.rules.check_places(ways.len())?;
         self.check_nested(root, &ways)?;
         let (is_trial, mut only, mut added_bytes) = (ways.len() > 1, None, 0);
         for way in ways.iter() {

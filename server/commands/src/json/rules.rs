@@ -134,6 +134,17 @@ impl Rules {
         self.is_redis_before(V8_4) && !self.module.is_some_and(is_fixed)
     }
 
+    /// Refuses a write of Redis 8.12 whose path leads to no place here, because Redis may have created the path.
+    #[inline]
+    pub(super) fn check_places(&self, places: usize) -> CommandResult {
+        uncertain(
+            places == 0
+                && self.is_redis_8_10()
+                && self.module.is_some_and(JsonModule::can_create_paths),
+            "a path that does not exist, which Redis creates with json-auto-create-deep-paths yes",
+        )
+    }
+
     /// Refuses a client's extra arguments. Redis ignores and propagates them.
     pub(super) fn finish(&self, args: &Args<'_>) -> CommandResult {
         if args.is_empty() || !self.is_exact || self.is_copied {

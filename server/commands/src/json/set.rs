@@ -53,6 +53,7 @@ impl<'a> Target<'a> {
                     true => Self::in_valkey(root, &parsed, value, rules)?,
                     false => Self::in_redis(root, &parsed, condition, rules)?,
                 };
+                rules.check_places(target.places())?;
                 target.check_room(root, path.len(), value, condition, rules)?;
                 Ok(target)
             }

@@ -21,6 +21,10 @@ pub enum NewerFeature {
     Bless,
     /// Members of a Redis set that have an expiry time.
     ExpiringMembers,
+    /// Redis's Count-Min sketches, whose RDB encoding has a counter size since 8.12.
+    CountMinSketches,
+    /// Redis's JSON writes that create the missing objects on their path.
+    JsonPathCreation,
     /// Valkey's type `pathhash`.
     PathHashes,
     /// The commands that Valkey puts between the keys of a full sync that runs without a fork.
@@ -28,6 +32,9 @@ pub enum NewerFeature {
 }
 
 impl NewerFeature {
+    /// The directive of Redis that turns on [`Self::JsonPathCreation`].
+    pub const JSON_PATH_CREATION: &str = "json-auto-create-deep-paths";
+
     /// The feature of a type or an opcode in a file or payload of this RDB version.
     pub(super) fn of_code(version: u16, code: u8) -> Option<Self> {
         Some(match (version, code) {
@@ -61,10 +68,11 @@ impl NewerFeature {
         }
     }
 
-    /// The feature of a reply to TYPE.
+    /// The feature of a reply to TYPE from Redis 8.12 or Valkey 9.2.
     pub fn of_type(name: &str) -> Option<Self> {
         match name {
             "bitmap" => Some(Self::CompressedBitmaps),
+            "CMSk-TYPE" => Some(Self::CountMinSketches),
             "pathhash" => Some(Self::PathHashes),
             _ => None,
         }
@@ -78,7 +86,14 @@ impl NewerFeature {
             }
             Self::Bless => "Send BLESS CLEAR with NO-EVICT for each blessed key on that server",
             Self::ExpiringMembers => {
-                "Remove the expiry times on that server with SPERSIST, or store such sets as hashes, whose fields can expire"
+                "On that server, send SPERSIST for the members and then SUNIONSTORE key key, which also removes the key's own expiry time. \
+                 Or store such sets as hashes, whose fields can expire"
+            }
+            Self::CountMinSketches => {
+                "Delete the keys of the type CMSk-TYPE on that server, or skip them with import-skip-unreadable yes"
+            }
+            Self::JsonPathCreation => {
+                "Set json-auto-create-deep-paths no on that server, once its clients create each object before they write into it"
             }
             Self::PathHashes => {
                 "Store the keys of the type pathhash in another type on that server"
@@ -125,6 +140,8 @@ impl fmt::Display for NewerFeature {
             Self::CompressedBitmaps => "the compressed bitmaps of Redis 8.12",
             Self::Bless => "the blessed keys (BLESS) of Redis 8.12",
             Self::ExpiringMembers => "the expiring set members of Redis 8.12",
+            Self::CountMinSketches => "the Count-Min sketches of Redis 8.12",
+            Self::JsonPathCreation => "the automatic creation of JSON paths of Redis 8.12",
             Self::PathHashes => "the path hashes of Valkey 9.2",
             Self::ForklessSync => "the forkless full sync of Valkey 9.2",
         })

@@ -12,6 +12,7 @@ const REDIS_STACK: &str = "module:name=bf,ver=20805\r\nmodule:name=ReJSON,ver=20
 const MENDED_STACK: &str = "module:name=ReJSON,ver=20816,api=1";
 const REDIS_8_8: &str = "module:name=ReJSON,ver=80800,api=1";
 const REDIS_8_10: &str = "module:name=ReJSON,ver=81000,api=1";
+const REDIS_8_12: &str = "module:name=ReJSON,ver=81200,api=1";
 
 /// The lines of a table, each with a document, a write to the key `k`, and a result.
 fn rows(table: &str) -> impl Iterator<Item = [&str; 3]> {
@@ -118,6 +119,40 @@ fn a_copy_of_redis_8_10_selects_what_its_primary_has_selected() {
         [{"a":1,"b":1},2] | DEL k $[?(@.a==@.b&&@.a)] | [2]
         {"a":[1,2],"n":1} | DEL k $.a[?(@!=$.n)] | stop: a number in an array"#,
     );
+}
+
+#[test]
+fn a_write_whose_path_redis_8_12_may_have_created_stops_replication() {
+    assert_copies(
+        REDIS_8_12,
+        r#"
+        {"a":{}} | SET k $.a.b 1 | {"a":{"b":1}}
+        [{"n":1},{}] | NUMINCRBY k $[*].n 1 | [{"n":2},{}]
+        {} | SET k $.a.b 1 | stop: json-auto-create-deep-paths
+        {} | SET k $.a.b 1 NX | stop: json-auto-create-deep-paths
+        {} | MSET k $.c 1 k $.a.b 1 | stop: json-auto-create-deep-paths
+        {} | MERGE k $.a.b 1 | stop: json-auto-create-deep-paths
+        {} | NUMINCRBY k $.a 1 | stop: json-auto-create-deep-paths
+        {} | STRAPPEND k $.a "b" | stop: json-auto-create-deep-paths
+        {} | ARRAPPEND k $.a 1 | stop: json-auto-create-deep-paths
+        {} | ARRINSERT k $.a 0 1 | stop: json-auto-create-deep-paths"#,
+    );
+    assert_copies(REDIS_8_10, r#"{} | MSET k $.c 1 k $.a.b 1 | {"c":1}"#);
+}
+
+#[test]
+fn a_primary_that_creates_json_paths_is_rejected_before_the_full_sync() {
+    let (primary, (node, _dir)) = (Primary::start(), node());
+    primary.state().modules = REDIS_8_12;
+    primary.state().creates_json_paths = true;
+    let copy = &mut node.client();
+    say(copy, "SET old 1");
+    begin_copy(copy, &primary);
+    assert_stops(copy, "Set json-auto-create-deep-paths no");
+    assert_eq!(say(copy, "GET old"), "1");
+
+    primary.state().refuses = vec!["CONFIG"];
+    follow(copy, &primary);
 }
 
 #[test]

@@ -25,6 +25,8 @@ pub(super) struct State {
     pub(super) writes_at: Option<&'static str>,
     /// The lines of INFO modules.
     pub(super) modules: &'static str,
+    /// It has `json-auto-create-deep-paths yes`.
+    pub(super) creates_json_paths: bool,
     pub(super) sentinels: usize,
     pub(super) is_paused: bool,
     pub(super) is_fenced: bool,
@@ -168,6 +170,9 @@ impl State {
                 return Ok(bulk(&dump_functions(
                     self.libraries.iter().map(String::as_bytes),
                 )));
+            }
+            ["CONFIG", "GET", name @ "json-auto-create-deep-paths"] if self.creates_json_paths => {
+                return Ok([b"*2\r\n".to_vec(), bulk(name.as_bytes()), bulk(b"yes")].concat());
             }
             ["CONFIG", "GET", name] => {
                 let value = if name.ends_with("lag") {

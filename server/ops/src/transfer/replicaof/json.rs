@@ -2,32 +2,48 @@
 //!
 //! Each new connection asks INFO. If INFO is refused, the link uses the last answer, or else a guess from the full sync's RDB file.
 
-use std::io::Read;
-
 use anyhow::{bail, ensure};
 use commands::spec::Group;
-use keyspace::rdb::{self, Value};
+use keyspace::rdb::{self, NewerFeature, Value};
 use keyspace::types::json::ALTERED;
 use os::outbound::Outbound;
+use resp::Frame;
 use state_machine::Call;
 use storage::level::{EXACT_JSON, Level};
 use storage::proto::store::{JsonModule, StreamPosition};
 
-/// A longer reply to `INFO modules` is an error.
-const MAX_INFO_BYTES: usize = 1 << 20;
+use super::Stuck;
+
+/// A longer reply to `INFO modules` or `CONFIG GET` is an error.
+const MAX_REPLY_BYTES: usize = 1 << 20;
 
 /// The values of the lines of `INFO modules`. There are none if the primary refuses the command.
 pub(super) fn ask_modules(server: &mut Outbound<'_>) -> anyhow::Result<Vec<String>> {
-    let header = server.call(&["INFO", "modules"])?.ok();
-    let Some(len) = header.and_then(|len| len.parse().ok()) else {
+    let Frame::Bulk(info) = server.exchange(&["INFO", "modules"], MAX_REPLY_BYTES)? else {
         return Ok(Vec::new());
     };
-    ensure!(len <= MAX_INFO_BYTES, "the reply to INFO is too long");
-    let mut info = vec![0; len];
-    server.input().read_exact(&mut info)?;
     let info = String::from_utf8_lossy(&info);
     let modules = info.lines().filter_map(|line| line.strip_prefix("module:"));
     Ok(modules.map(str::to_owned).collect())
+}
+
+/// Fails with [`Stuck`] if the primary creates the missing objects on the path of a write. It replicates such a write unchanged, and a
+/// path that also matches an existing value does not show what was created. A primary that refuses CONFIG GET passes.
+pub(super) fn check_path_creation(
+    server: &mut Outbound<'_>,
+    module: Option<JsonModule>,
+) -> anyhow::Result<()> {
+    if !module.is_some_and(JsonModule::can_create_paths) {
+        return Ok(());
+    }
+    let question = ["CONFIG", "GET", NewerFeature::JSON_PATH_CREATION];
+    let reply = server.exchange(&question, MAX_REPLY_BYTES)?;
+    let value = reply.as_slice().and_then(|pair| pair.get(1)?.as_str());
+    ensure!(
+        value != Some("yes"),
+        Stuck::at(NewerFeature::JsonPathCreation.explain())
+    );
+    Ok(())
 }
 
 /// The position for an entry at `level`. Older members would drop the module.

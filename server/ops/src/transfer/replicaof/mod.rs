@@ -268,7 +268,9 @@ fn run_link(
         ),
         false => Ok(Vec::new()),
     };
-    let mut position = match ask_for_stream(&mut server, entries.connect()?)? {
+    let reached = entries.connect()?;
+    json::check_path_creation(&mut server, json_module)?;
+    let mut position = match ask_for_stream(&mut server, reached)? {
         SyncStart::Resume(position) => position,
         SyncStart::Copy(position) => {
             tracing::info!("REPLICAOF {host} {port}: copying all data");

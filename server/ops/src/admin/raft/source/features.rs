@@ -114,13 +114,20 @@ fn of_commands(check: &mut Check<'_>, evidence: &mut Evidence) -> SourceResult<(
     Ok(())
 }
 
-/// With this setting, the next SETBIT creates a compressed bitmap.
+/// With these settings, ordinary writes use a newer feature.
 fn of_settings(check: &mut Check<'_>, evidence: &mut Evidence) -> SourceResult<()> {
-    const NAME: &str = "bitmap-default-roaring";
-    let reply = check.source.list(&["CONFIG", "GET", NAME])?;
-    if reply.get(1).and_then(Frame::as_str) == Some("yes") {
-        let found = evidence.entry(NewerFeature::CompressedBitmaps).or_default();
-        found.push(format!("{NAME} yes"));
+    for (name, feature) in [
+        ("bitmap-default-roaring", NewerFeature::CompressedBitmaps),
+        (
+            NewerFeature::JSON_PATH_CREATION,
+            NewerFeature::JsonPathCreation,
+        ),
+    ] {
+        let reply = check.source.list(&["CONFIG", "GET", name])?;
+        if reply.get(1).and_then(Frame::as_str) == Some("yes") {
+            let found = evidence.entry(feature).or_default();
+            found.push(format!("{name} yes"));
+        }
     }
     Ok(())
 }
