@@ -1,4 +1,4 @@
-//! Redis replicas get the commands of Redis 8.10 as older commands, with the same result.
+//! Redis replicas get newer commands in a form that every version executes with the same result.
 
 use resp::Frame;
 use tests::process::{Client, Server, until};
@@ -7,15 +7,26 @@ fn say(client: &mut Client, command: &str) -> Frame {
     client.call(&Vec::from_iter(command.split(' '))).unwrap()
 }
 
+fn follow(copy: &mut Client, primary: &Server) {
+    say(copy, &format!("REPLICAOF 127.0.0.1 {}", primary.port()));
+    until("the link is up", || {
+        (copy.info("replication", "master_link_status") == "up").then_some(())
+    });
+}
+
+fn wait_for_replica(client: &mut Client, copy: &mut Client) {
+    let written = client.text(&["INCR", "writes"]);
+    until("the replica has all writes", || {
+        (copy.text(&["GET", "writes"]) == written).then_some(())
+    });
+}
+
 #[test]
 fn a_replica_reaches_the_same_data_without_the_new_commands() {
     let [(primary, _primary_dir), (replica, _replica_dir)] =
         [(); 2].map(|()| Server::start_temporary(&[]));
     let (client, copy) = (&mut primary.client(), &mut replica.client());
-    say(copy, &format!("REPLICAOF 127.0.0.1 {}", primary.port()));
-    until("the link is up", || {
-        (copy.info("replication", "master_link_status") == "up").then_some(())
-    });
+    follow(copy, &primary);
     let mut writes = Vec::from(
         [
             "RPUSH l 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20",
@@ -45,10 +56,7 @@ fn a_replica_reaches_the_same_data_without_the_new_commands() {
     for write in writes {
         let reply = say(client, &write);
         assert!(!matches!(reply, Frame::Error(_)), "{write}: {reply:?}");
-        let written = client.text(&["INCR", "writes"]);
-        until(&write, || {
-            (copy.text(&["GET", "writes"]) == written).then_some(())
-        });
+        wait_for_replica(client, copy);
         for read in [
             "LRANGE l 0 -1",
             "LRANGE other 0 -1",
@@ -63,4 +71,18 @@ fn a_replica_reaches_the_same_data_without_the_new_commands() {
         }
     }
     assert_eq!(copy.text(&["LLEN", "other"]), "16");
+}
+
+#[test]
+fn a_duplicate_stream_message_is_not_replicated() {
+    let [(primary, _primary_dir), (replica, _replica_dir)] =
+        [(); 2].map(|()| Server::start_temporary(&[]));
+    let (client, copy) = (&mut primary.client(), &mut replica.client());
+    follow(copy, &primary);
+    let add = "XADD s IDMP p 1 * f v";
+    assert_eq!(say(client, add), say(client, add));
+    wait_for_replica(client, copy);
+    assert_eq!(copy.text(&["XLEN", "s"]), "1");
+    let info = copy.text(&["XINFO", "STREAM", "s"]);
+    assert!(info.contains("iids-added 1 iids-duplicates 0"), "{info}");
 }

@@ -42,22 +42,9 @@ pub(super) fn added(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects)
     };
     let fields = args.rest();
     let message = options.message.map(|it| (it.producer, it.name(fields)));
-    if let Some((producer, name)) = message.as_ref().filter(|_| !write.has_event) {
-        // A duplicate is only counted. With its old id it cannot add an entry, whatever the replica remembers.
-        effects.push(
-            db,
-            &[
-                b"XADD",
-                key,
-                b"NOMKSTREAM",
-                b"IDMP",
-                producer,
-                name,
-                id,
-                b"",
-                b"",
-            ],
-        );
+    if message.is_some() && !write.has_event {
+        // A duplicate changes only a statistic, and no command is safe for that: with its old id, Redis 8.12 fails, and with `*`, a replica
+        // that has forgotten the message adds an entry.
         return Ok(());
     }
     if options.keep.is_some() && message.is_none() && !options.looks_at_groups() {
