@@ -53,6 +53,7 @@ const NO_DIRECTIVES: &[&str] = &[
     "idmp-duration",
     "import-unfinished",
     "include",
+    "json-auto-create-deep-paths",
     "next-start",
     "no-writes",
     "omem-shared",

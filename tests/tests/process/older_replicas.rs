@@ -83,6 +83,11 @@ fn a_duplicate_stream_message_is_not_replicated() {
     assert_eq!(say(client, add), say(client, add));
     wait_for_replica(client, copy);
     assert_eq!(copy.text(&["XLEN", "s"]), "1");
-    let info = copy.text(&["XINFO", "STREAM", "s"]);
-    assert!(info.contains("iids-added 1 iids-duplicates 0"), "{info}");
+    let duplicates = |client: &mut Client| {
+        let info = say(client, "XINFO STREAM s");
+        let mut fields = info.as_slice()?.as_chunks().0.iter();
+        let [_, count] = fields.find(|[name, _]| name.as_str() == Some("iids-duplicates"))?;
+        count.as_integer()
+    };
+    assert_eq!((duplicates(client), duplicates(copy)), (Some(1), Some(0)));
 }
