@@ -51,6 +51,7 @@ const NO_DIRECTIVES: &[&str] = &[
     "existing-cluster",
     "forkless-policy",
     "idmp-duration",
+    "iids-duplicates",
     "import-unfinished",
     "include",
     "json-auto-create-deep-paths",
