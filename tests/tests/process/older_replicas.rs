@@ -1,17 +1,24 @@
 //! Redis replicas get newer commands in a form that every version executes with the same result.
 
+use std::sync::Arc;
+
 use resp::Frame;
+use tempfile::TempDir;
 use tests::process::{Client, Server, until};
 
 fn say(client: &mut Client, command: &str) -> Frame {
     client.call(&Vec::from_iter(command.split(' '))).unwrap()
 }
 
-fn follow(copy: &mut Client, primary: &Server) {
-    say(copy, &format!("REPLICAOF 127.0.0.1 {}", primary.port()));
+/// A primary and its replica, each with its directory.
+fn start_linked() -> [(Server, Arc<TempDir>); 2] {
+    let [primary, replica] = [(); 2].map(|()| Server::start_temporary(&[]));
+    let copy = &mut replica.0.client();
+    say(copy, &format!("REPLICAOF 127.0.0.1 {}", primary.0.port()));
     until("the link is up", || {
         (copy.info("replication", "master_link_status") == "up").then_some(())
     });
+    [primary, replica]
 }
 
 fn wait_for_replica(client: &mut Client, copy: &mut Client) {
@@ -23,10 +30,8 @@ fn wait_for_replica(client: &mut Client, copy: &mut Client) {
 
 #[test]
 fn a_replica_reaches_the_same_data_without_the_new_commands() {
-    let [(primary, _primary_dir), (replica, _replica_dir)] =
-        [(); 2].map(|()| Server::start_temporary(&[]));
+    let [(primary, _primary_dir), (replica, _replica_dir)] = start_linked();
     let (client, copy) = (&mut primary.client(), &mut replica.client());
-    follow(copy, &primary);
     let mut writes = Vec::from(
         [
             "RPUSH l 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20",
@@ -75,10 +80,8 @@ fn a_replica_reaches_the_same_data_without_the_new_commands() {
 
 #[test]
 fn a_duplicate_stream_message_is_not_replicated() {
-    let [(primary, _primary_dir), (replica, _replica_dir)] =
-        [(); 2].map(|()| Server::start_temporary(&[]));
+    let [(primary, _primary_dir), (replica, _replica_dir)] = start_linked();
     let (client, copy) = (&mut primary.client(), &mut replica.client());
-    follow(copy, &primary);
     let add = "XADD s IDMP p 1 * f v";
     assert_eq!(say(client, add), say(client, add));
     wait_for_replica(client, copy);
