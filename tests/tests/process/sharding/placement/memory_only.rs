@@ -139,18 +139,25 @@ fn a_full_cache_grows_and_shrinks_without_an_error() {
     let (mut client, value) = (cluster.client(1), "x".repeat(10_000));
     let load = Load::start(2, &cluster.ports(), 3);
     let mut numbers = 0..;
+    let mut write_2_mb = |client: &mut Client| {
+        for number in numbers.by_ref().take(200) {
+            let key = format!("cached:{number}");
+            assert_eq!(client.text(&["SET", &key, &value, "EX", "1000"]), "OK");
+        }
+    };
+    // The bound is the amount of data, so a slow machine cannot fail this.
+    let has_evicted = (0..16).any(|_| {
+        write_2_mb(&mut client);
+        client.info("stats", "evicted_keys") != "0"
+    });
+    assert!(has_evicted, "no eviction at twice the memory limit");
     let mut fill_while_moving = |cluster: &Placed| {
         until("slots have moved while keys were evicted", || {
-            for number in numbers.by_ref().take(200) {
-                let key = format!("cached:{number}");
-                assert_eq!(client.text(&["SET", &key, &value, "EX", "1000"]), "OK");
-            }
-            let is_full = client.info("stats", "evicted_keys") != "0";
-            (is_full && client.info("raft", "raft_sharding") == "balanced").then_some(())
+            write_2_mb(&mut client);
+            (client.info("raft", "raft_sharding") == "balanced").then_some(())
         });
         cluster.until_balanced();
     };
-    fill_while_moving(&cluster);
     let added = cluster.join(&[]);
     fill_while_moving(&cluster);
     cluster.remove(added);
