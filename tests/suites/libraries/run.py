@@ -209,11 +209,23 @@ def run_redis_rs(job: Job) -> None:
             result.save(job.out)
 
 
+def fork_below_reaper() -> None:
+    """Returns in a child process, while this process reaps the namespace's orphans and then exits with the child's status.
+
+    redis-rs kills the launcher of each cluster, which orphans its nodes. Thousands of zombies would use up the machine's process IDs.
+    """
+    if child := os.fork():
+        while (ended := os.wait())[0] != child:
+            pass
+        sys.exit(os.waitstatus_to_exitcode(ended[1]))
+
+
 def main() -> None:
     library, source, server, out, phase = sys.argv[1:]
     # The tests empty whichever server they find on the usual ports.
     if os.getpid() != 1:
         sys.exit("not in a namespace of its own: use libraries.sh")
+    fork_below_reaper()
     # The tests read addresses of other servers from the environment.
     for name in os.environ.keys() - {"PATH", "TMPDIR", "MEMORY_ONLY", "SHARDED_NODES", "OPERATOR_PYTHON"}:
         del os.environ[name]
