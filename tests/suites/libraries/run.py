@@ -27,8 +27,12 @@ from results import HERE, OF_MODULES, LeftOut, Result
 TIMEOUT_S = 30
 # Each test of redis-rs has its own server, and mostly waits.
 AT_ONCE = 2
+# redis-rs picks a free port long before a cluster binds it, so two tests could pick the same one and share a server.
+IN_OWN_NETWORK = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 # In a sharded cluster.
 KILL_EVERY_S = 5
+# Of each server log, in the result of a failed test.
+LOG_TAIL_LINES = 20
 
 # The other files need no server, or else search, TLS, Redis Cluster, Sentinel or a cloud account.
 REDIS_PY_SUBJECTS = [
@@ -163,6 +167,12 @@ def rust_tests(source: Path) -> Iterator[tuple[str, str]]:
                 yield program, f"{built['target']['name']}::{name.split(': ')[0]}"
 
 
+def log_tails(folder: Path) -> str:
+    """The last lines of each log below the folder. They show whether a server has ended, and why."""
+    tails = ((log.name, log.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:]) for log in sorted(folder.rglob("*.log")))
+    return "".join(f"{name}: {line}\n" for name, lines in tails for line in lines)
+
+
 def rust_once(program: str, test: str, protocol: str) -> Result:
     """One process for each test: a panic in one would fail the others beside it."""
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
@@ -170,9 +180,11 @@ def rust_once(program: str, test: str, protocol: str) -> Result:
             "PROTOCOL": f"RESP{protocol}",
             "REDISRS_SERVER_BIN": str(HERE / "start-server"),
             "TMPDIR": folder,
+            # redis-rs discards the output of its servers.
+            "ERROR_LOG": f"{folder}/start-server.log",
         }
         process = subprocess.Popen(
-            [program, "--exact", test.partition("::")[2], "--nocapture"],
+            [*IN_OWN_NETWORK, program, "--exact", test.partition("::")[2], "--nocapture"],
             env=env,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -184,8 +196,8 @@ def rust_once(program: str, test: str, protocol: str) -> Result:
         except subprocess.TimeoutExpired:
             os.killpg(process.pid, signal.SIGKILL)
             output = f"{process.communicate()[0]}\nno end after {TIMEOUT_S} s"
-    if process.returncode != 0:
-        return Result(test, protocol, "failed", output)
+        if process.returncode != 0:
+            return Result(test, protocol, "failed", log_tails(Path(folder)) + output)
     # A test for a newer server says so, and passes.
     if "Skipping" in output or " 1 passed" not in output:
         return Result(test, protocol, "skipped", output)
