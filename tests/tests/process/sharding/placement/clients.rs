@@ -21,12 +21,21 @@ fn executes(client: &mut Client, key: &str) -> bool {
     !client.call(&["EXEC"]).expect("a reply").is_null()
 }
 
-/// Waits until a field of `INFO clients` adds up to `expected` over a Region's replicas.
+fn until_waiting(cluster: &Placed, leader: u64) {
+    let mut client = cluster.client(leader);
+    until("the client is in the leader's queue", || {
+        (client.info("clients", "total_blocking_keys") == "1").then_some(())
+    });
+}
+
+/// Waits until a Region's replicas watch `expected` keys in total.
 /// The leader is not asked alone, because leadership can move on a busy machine.
-fn until_total(cluster: &Placed, region: &Region, field: &str, expected: u64) {
+fn until_watched(cluster: &Placed, region: &Region, expected: u64) {
     let mut replicas: Vec<_> = region.nodes.iter().map(|id| cluster.client(*id)).collect();
-    until(&format!("{field} adds up to {expected}"), || {
-        let counts = replicas.iter_mut().map(|it| it.info("clients", field));
+    until(&format!("{expected} keys are watched"), || {
+        let counts = replicas
+            .iter_mut()
+            .map(|it| it.info("clients", "total_watched_keys"));
         let total: u64 = counts.map(|it| it.parse::<u64>().expect("a count")).sum();
         (total == expected).then_some(())
     });
@@ -92,9 +101,9 @@ fn a_watch_holds_through_many_writes_and_sees_a_change() {
         assert_eq!(executes(&mut client, &format!("{tag}count")), !is_changed);
     }
     say(&mut client, &format!("WATCH {tag}a"));
-    until_total(&cluster, &region, "total_watched_keys", 1);
+    until_watched(&cluster, &region, 1);
     drop(client);
-    until_total(&cluster, &region, "total_watched_keys", 0);
+    until_watched(&cluster, &region, 0);
     let mut client = cluster.client(lacking);
     say(&mut client, &format!("WATCH {tag}a"));
     say(&mut other, &format!("SET {tag}a again"));
@@ -117,7 +126,7 @@ fn a_blocked_client_keeps_waiting_when_the_leader_is_killed_or_freezes() {
         );
     };
     send(&mut worker, &format!("BLPOP {tag} 0"));
-    until_total(&cluster, &region, "total_blocking_keys", 1);
+    until_waiting(&cluster, region.leader);
     cluster.node(region.leader).kill();
     gets(&mut worker, "first");
     cluster.restart(region.leader);
@@ -125,7 +134,7 @@ fn a_blocked_client_keeps_waiting_when_the_leader_is_killed_or_freezes() {
         (cluster.until_balanced()[0] == region).then_some(())
     });
     send(&mut worker, &format!("BLPOP {tag} 0"));
-    until_total(&cluster, &region, "total_blocking_keys", 1);
+    until_waiting(&cluster, region.leader);
     cluster.node(region.leader).pause();
     gets(&mut worker, "second");
 }
