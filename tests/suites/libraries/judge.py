@@ -1,5 +1,6 @@
 """Compares a library's results on both servers: judge.py LIBRARY LOGS [--sample]."""
 
+import os
 import sys
 from collections import Counter
 from collections.abc import Iterator
@@ -14,6 +15,9 @@ MIN_PASSED = {"redis-py": 2400, "fakeredis": 1800, "redis-rs": 550}
 MIN_PASSED_IN_SAMPLE = 520
 # The end of a failed test's output is printed; results.jsonl has all of it.
 DETAIL_CHARS = 800
+# A slot move aborts the transactions that watch its keys, and the tests do not retry them. Few tests meet a move, so more is a bug.
+MAX_ABORTED_BY_MOVES = 2
+WATCH_ERROR = "redis.exceptions.WatchError: Watched variable changed."
 
 Results = dict[str, Result]
 
@@ -34,12 +38,24 @@ def having(outcome: Outcome, results: Results) -> set[str]:
     return {name for name, result in results.items() if result.outcome == outcome}
 
 
+def unexcused(library: str, ours: Results, theirs: Results) -> set[str]:
+    """The tests that fail on tinykv-server only, and that no list excuses."""
+    left_out = LeftOut(library)
+    return {name for name in having("failed", ours) - having("failed", theirs) if not left_out.excuses(ours[name].test)}
+
+
+def aborted_by_moves(failed: set[str], ours: Results) -> set[str]:
+    """The failed tests that a slot move can explain: none without sharding, or if there are too many."""
+    aborted = {name for name in failed if ours[name].detail.rstrip().endswith(WATCH_ERROR)}
+    return aborted if "SHARDED_NODES" in os.environ and len(aborted) <= MAX_ABORTED_BY_MOVES else set()
+
+
 def problems(library: str, ours: Results, theirs: Results, is_sample: bool) -> Iterator[str]:
     left_out = LeftOut(library)
-    for name in sorted(having("failed", ours) - having("failed", theirs)):
-        if not left_out.excuses(ours[name].test):
-            detail = ours[name].detail.strip()[-DETAIL_CHARS:]
-            yield f"{name}\n{indent(detail, ' ' * 6)}"
+    failed = unexcused(library, ours, theirs)
+    for name in sorted(failed - aborted_by_moves(failed, ours)):
+        detail = ours[name].detail.strip()[-DETAIL_CHARS:]
+        yield f"{name}\n{indent(detail, ' ' * 6)}"
     compared = {name for name, result in ours.items() if not (left_out.isolates(result.test) or is_of_modules(library, result.test))}
     for name in sorted(compared ^ theirs.keys()):
         yield f"a result on one server only: {name}"
@@ -68,6 +84,8 @@ def main() -> int:
     theirs = summarize(Path(logs, "redis-server"))
     for name in sorted(having("skipped", ours) & having("passed", theirs)):
         print(f"not tested: {name}, which skips itself on tinykv-server only")
+    for name in sorted(aborted_by_moves(unexcused(library, ours, theirs), ours)):
+        print(f"not tested: {name}, whose transaction was aborted while slots were moving")
     for remark in remarks(library, ours, theirs):
         print(f"  {remark}")
     found = list(problems(library, ours, theirs, "--sample" in options))
