@@ -44,16 +44,19 @@ def unexcused(library: str, ours: Results, theirs: Results) -> set[str]:
     return {name for name in having("failed", ours) - having("failed", theirs) if not left_out.excuses(ours[name].test)}
 
 
-def aborted_by_moves(failed: set[str], ours: Results) -> set[str]:
+def aborted_by_moves(failed: set[str], ours: Results, is_sample: bool) -> set[str]:
     """The failed tests that a slot move can explain: none without sharding, or if there are too many."""
+    # A sample has so few tests of WATCH that the limit could excuse them all.
+    if is_sample or "SHARDED_NODES" not in os.environ:
+        return set()
     aborted = {name for name in failed if ours[name].detail.rstrip().endswith(WATCH_ERROR)}
-    return aborted if "SHARDED_NODES" in os.environ and len(aborted) <= MAX_ABORTED_BY_MOVES else set()
+    return aborted if len(aborted) <= MAX_ABORTED_BY_MOVES else set()
 
 
 def problems(library: str, ours: Results, theirs: Results, is_sample: bool) -> Iterator[str]:
     left_out = LeftOut(library)
     failed = unexcused(library, ours, theirs)
-    for name in sorted(failed - aborted_by_moves(failed, ours)):
+    for name in sorted(failed - aborted_by_moves(failed, ours, is_sample)):
         detail = ours[name].detail.strip()[-DETAIL_CHARS:]
         yield f"{name}\n{indent(detail, ' ' * 6)}"
     compared = {name for name, result in ours.items() if not (left_out.isolates(result.test) or is_of_modules(library, result.test))}
@@ -80,15 +83,16 @@ def remarks(library: str, ours: Results, theirs: Results) -> Iterator[str]:
 
 def main() -> int:
     library, logs, *options = sys.argv[1:]
+    is_sample = "--sample" in options
     ours = summarize(Path(logs, "tinykv-server"))
     theirs = summarize(Path(logs, "redis-server"))
     for name in sorted(having("skipped", ours) & having("passed", theirs)):
         print(f"not tested: {name}, which skips itself on tinykv-server only")
-    for name in sorted(aborted_by_moves(unexcused(library, ours, theirs), ours)):
+    for name in sorted(aborted_by_moves(unexcused(library, ours, theirs), ours, is_sample)):
         print(f"not tested: {name}, whose transaction was aborted while slots were moving")
     for remark in remarks(library, ours, theirs):
         print(f"  {remark}")
-    found = list(problems(library, ours, theirs, "--sample" in options))
+    found = list(problems(library, ours, theirs, is_sample))
     for problem in found:
         print(f"  FAILED: {problem}")
     return 1 if found else 0
