@@ -217,8 +217,8 @@ unpack_redis_source() {
 
 # ---- Our programs ----
 
-# The last release: version 0.12.0.
-RELEASE=6adc78a7a6997591f39e642b267f1b4ea348c653
+# The last release: version 0.13.0.
+RELEASE=144c1c4723622b332336c495422579ada2913e73
 
 # build_release PROGRAM: without optimisation, which would take longer than the tests. Only the program is kept.
 build_release() {

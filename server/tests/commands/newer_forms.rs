@@ -1,7 +1,7 @@
 //! The commands and options of Redis 8 and Valkey 9 wait for their level.
 
 use node::region::batch::needs_level;
-use storage::level::{Level, PREVIOUS, REDIS_8, REDIS_8_10, SAFEGUARDS};
+use storage::level::{Level, PAGED_TYPES, REDIS_8, REDIS_8_10, SAFEGUARDS};
 
 use super::script_work::Replica;
 
@@ -190,7 +190,7 @@ fn commands_of_redis_8_10_wait_for_their_level() {
         ("HIMPORT HELP", UNKNOWN),
     ] {
         assert_eq!(level_of(command), REDIS_8_10, "{command}");
-        let [old, new] = [PREVIOUS, REDIS_8_10].map(|level| {
+        let [old, new] = [PAGED_TYPES, REDIS_8_10].map(|level| {
             let replica = replica(level);
             replica.apply(&["XGROUP", "CREATE", "x", "g", "0", "MKSTREAM"]);
             in_script(&replica, command)
@@ -198,7 +198,7 @@ fn commands_of_redis_8_10_wait_for_their_level() {
         assert_eq!((&*old, &*new), (error, "fine"), "{command}");
     }
     for command in ["HIMPORT PREPARE set f", "HIMPORT SET h set v"] {
-        assert_eq!(in_script(&replica(PREVIOUS), command), UNKNOWN);
+        assert_eq!(in_script(&replica(PAGED_TYPES), command), UNKNOWN);
     }
     assert_eq!(level_of("HIMPORT SET h set v"), REDIS_8_10);
     assert!(level_of("XREAD COUNT 1 STREAMS MAXCOUNT MAXSIZE 0 0") < REDIS_8);

@@ -216,7 +216,7 @@ fn a_held_upgrade_is_shown_and_lasts_until_config_set_ends_it() {
         let is_notice = |it: &&Value| it.to_string().contains("The upgrade is held by node 1.");
         problems.iter().filter(is_notice).count()
     };
-    assert_eq!(state(), [&level::PREVIOUS.to_string(), "1", "0.12.0"]);
+    assert_eq!(state(), [&level::PREVIOUS.to_string(), "1", "0.13.0"]);
     assert_eq!(notices(), 1);
     // The previous release could not read the directive in the log.
     let refusal = say(&server, "RAFT.CLUSTER SET hold-upgrade no");

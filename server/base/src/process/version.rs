@@ -41,7 +41,7 @@ pub fn write_modules(level: Level, out: &mut Writer<'_>) {
 pub const TINYKV_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The release whose level is [`PREVIOUS`].
-const PREVIOUS_VERSION: &str = "0.12.0";
+const PREVIOUS_VERSION: &str = "0.13.0";
 
 /// The release to which a node can be rolled back while this level is in force.
 pub fn rollback_version(level: Level) -> Option<&'static str> {
