@@ -74,8 +74,8 @@ pub struct ApplyContext<'r> {
     pub renames: Option<&'r bytes::Bytes>,
     /// A script calls the command.
     pub in_script: bool,
-    /// Other replicas execute the entry too.
-    pub has_other_members: bool,
+    /// The entry may be executed more than once: by other replicas, or in a replay of the log.
+    pub may_run_again: bool,
     /// The command comes from the Redis server that the Region copies.
     pub is_of_primary: bool,
     /// Collects the writes for Redis replicas, if there are any.

@@ -140,7 +140,7 @@ impl Machine {
                 user: &[],
                 renames: None,
                 in_script: false,
-                has_other_members: header.has_other_members,
+                may_run_again: header.may_run_again,
                 is_of_primary: false,
                 effects: effects.as_ref(),
                 abort: &Cell::new(None),

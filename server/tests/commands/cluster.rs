@@ -8,6 +8,7 @@ use commands::context::ReadContext;
 use commands::spec::DataCommand;
 use keyspace::dataset::{Dataset, DatasetOptions, KeyEvent, MISSED};
 use keyspace::skew::ClockSkew;
+use keyspace::types::Limits;
 use parking_lot::RwLock;
 use prost::Message;
 use resp::{Frame, FrameDecoder, Writer};
@@ -145,6 +146,8 @@ pub(crate) struct Cluster {
     pub(crate) protocol: u32,
     /// The leader's directives `ts-*`.
     pub(crate) series: SeriesDefaults,
+    /// The leader's limits, if they are not the defaults.
+    pub(crate) limits: Option<Limits>,
 }
 
 impl Cluster {
@@ -164,6 +167,7 @@ impl Cluster {
             db: 0,
             protocol: 2,
             series: SeriesDefaults::default(),
+            limits: None,
         }
     }
 
@@ -297,6 +301,8 @@ impl Cluster {
             now_ms: self.now_ms,
             seed,
             series: self.series.for_entry(),
+            limits: self.limits.map(Into::into),
+            may_run_again: true,
             ..Default::default()
         });
         let is_private = matches!(self.mode, Mode::Private { .. }) && !entry.requests.is_empty();

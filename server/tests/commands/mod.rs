@@ -24,6 +24,7 @@ mod private;
 mod random;
 mod reads;
 mod redis;
+mod replay;
 mod replica;
 mod script_work;
 mod show;

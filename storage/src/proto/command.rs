@@ -22,9 +22,9 @@ pub struct RequestHeader {
     /// how far now_ms is ahead of Unix time; used only in replies
     #[prost(uint64, tag = "10")]
     pub ahead_ms: u64,
-    /// if true, scripts may not write data that only one replica knows
+    /// if true, scripts may not write after a reply that differs between runs
     #[prost(bool, tag = "11")]
-    pub has_other_members: bool,
+    pub may_run_again: bool,
     /// the leader's command-max-memory. 0: no limit
     #[prost(uint64, tag = "12")]
     pub command_max_bytes: u64,

@@ -86,7 +86,18 @@ fn an_endless_script_is_known_and_ended_through_any_node() {
 #[test]
 fn a_script_may_read_what_differs_between_nodes_but_not_write_after_it() {
     let cluster = Cluster::start(&["--election-hold-ms", "30000"]);
-    let mut client = cluster.nodes[cluster.leader(None)].client();
+    assert_no_write_follows_local_replies(&cluster.nodes[cluster.leader(None)]);
+}
+
+/// After a crash, the node would replay the script with other replies.
+#[test]
+fn a_single_node_also_rejects_a_write_after_a_reply_that_only_its_memory_knows() {
+    let (node, _dir) = Server::start_temporary(&[]);
+    assert_no_write_follows_local_replies(&node);
+}
+
+fn assert_no_write_follows_local_replies(node: &Server) {
+    let mut client = node.client();
     client.text(&["SET", "k", "v"]);
     for figure in ["'object', 'idletime'", "'memory', 'usage'"] {
         let read = format!("redis.call({figure}, 'k')");

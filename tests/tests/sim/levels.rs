@@ -5,7 +5,14 @@ use storage::proto::command::MemberAction::AddLearner;
 use tests::sim::{Client, Options, Outcome, World, sharded, swarm};
 
 /// The levels of the released versions: see CHANGELOG.md.
-const RELEASED: [Level; 6] = [level::FIRST, Level(6), Level(14), Level(15), Level(16), Level(17)];
+const RELEASED: [Level; 6] = [
+    level::FIRST,
+    Level(6),
+    Level(14),
+    Level(15),
+    Level(16),
+    Level(17),
+];
 
 /// A cluster of an older version, whose level is in force.
 fn released(seed: u64, executes: Level) -> World {

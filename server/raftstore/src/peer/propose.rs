@@ -454,7 +454,8 @@ impl Peer {
             now_ms: self.time.at(now),
             ahead_ms: self.time.skew_ms(),
             seed: mix(mix(self.config.seed ^ index.get()) ^ self.raft.term),
-            has_other_members: self.raft.prs().iter().len() > 1,
+            // Even a single node executes the entry again, after a crash or in a restore.
+            may_run_again: true,
             ..self.config.limits.header()
         }
     }

@@ -81,7 +81,7 @@ impl Machine {
             data,
             // Only this node runs the scripts.
             header: RequestHeader {
-                has_other_members: false,
+                may_run_again: false,
                 ..header
             },
             events: Vec::new(),

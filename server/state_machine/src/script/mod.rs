@@ -666,8 +666,8 @@ impl Host for Applying<'_, '_> {
             ..*self.context
         };
         let outcome = self.running.answer(args, protocol, reply, |db, call, out| {
-            // A replay of the log may not have built the index yet.
-            let has_other_runs = context.has_other_members || call.is_search();
+            // The logs of a single node of earlier releases have this rule only for searches.
+            let has_other_runs = context.may_run_again || call.is_search();
             if call.command.traits.is_local && has_other_runs {
                 self.common_seed.get_or_insert(*txn.seed_mut());
             }
