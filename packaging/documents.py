@@ -42,8 +42,8 @@ def parse(configuration: str) -> Iterator[Directive]:
         *comment, last = paragraph.splitlines()
         if heading := re.fullmatch(r"# ---- (.+) ----", last):
             section = heading[1]
-        elif not last.startswith("#"):
-            name, _, default = last.partition(" ")
+        elif not last.startswith("# "):
+            name, _, default = last.removeprefix("#").partition(" ")
             yield Directive(section, name, default, " ".join(line[2:] for line in comment))
 
 

@@ -75,7 +75,7 @@ use_redis_conf() {
         >"$WORK/redis-conf.log" 2>&1 &
     PIDS+=("$!")
     await "$PORT" redis-conf
-    expect "redis.conf" everysec "$(cli config get appendfsync | tail -1)"
+    expect "redis.conf" always "$(cli config get appendfsync | tail -1)"
     holds "'appendonly' has no effect: every write goes to the log" <"$WORK/redis-conf.log" || fail "no notice about appendonly"
 }
 

@@ -346,7 +346,7 @@ fn the_manual_shows_defaults_and_what_config_set_can_change() {
     for row in directives::all() {
         let (name, is_live) = (row.name, is_live(row.name));
 
-        let line = format!("\n{name} {}\n", row.default);
+        let line = format!("\n#{name} {}\n", row.default);
         let (above, _) = config.split_once(&line).expect(name);
         let notes = above.lines().next_back().expect(name);
         assert_eq!(notes.contains(LIVE), is_live, "{name}: {notes}");

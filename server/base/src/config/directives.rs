@@ -445,10 +445,11 @@ const DURABILITY: &[Directive] = &[
         "yes",
         DirectiveKind::Fixed {
             value: true,
-            reason: "every write goes to the log, which replication and restarts depend on. So appendfsync applies even with \
-                     appendonly no, and only appendfsync always survives a power cut. For a cache, see memory-only",
+            reason: "every write goes to the log, which replication and restarts depend on. To sync it less often, see \
+                     appendfsync. For a cache, see memory-only",
         },
-        "Always `yes`, because every write goes to the Raft log. The value `no` is ignored at startup and rejected by `CONFIG SET`.",
+        "Always `yes`, because every write goes to the Raft log. At startup, the value `no` only makes the server ignore `appendfsync`, as \
+         Redis does. `CONFIG SET` rejects it.",
     )
     .confirmed(),
     Directive::new(
@@ -456,7 +457,7 @@ const DURABILITY: &[Directive] = &[
         "always",
         choice_of!(appendfsync, AppendFsync),
         "Controls when the Raft log is synced to disk. If only the server process crashes, no acknowledged write is lost in any mode. The \
-         modes differ in what a power failure can lose. See docs/durability.md.\n\
+         modes differ in what a power failure can lose. The directive has no effect beside `appendonly no`. See docs/durability.md.\n\
          - `always`: a majority of the nodes syncs each write before it is acknowledged. A power failure loses no acknowledged write.\n\
          - `everysec`: the log is synced once a second. In a power failure, a single-node deployment can lose the writes of the last \
          second. A cluster can lose these writes only if a majority of the nodes loses power, either at the same time or before the first \

@@ -2,17 +2,7 @@
 
 use std::path::Path;
 
-use super::source::{Assignment, ConfigOrigin};
 use super::{Config, Settings};
-
-/// The default that differs from a real server's: data that is never kept needs no fsync.
-pub(super) fn default_line() -> Assignment {
-    Assignment {
-        name: "appendfsync".to_owned(),
-        words: vec!["no".to_owned()],
-        origin: ConfigOrigin::CommandLine,
-    }
-}
 
 impl Settings {
     /// Rejects the directives with which a test server would reach a cluster, a backup or existing data.

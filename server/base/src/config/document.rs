@@ -15,7 +15,9 @@ const CONFIG_WIDTH: usize = 100;
 const PAGE_WIDTH: usize = 140;
 
 const HEADING: &str = "\
-# TinyKV configuration file. It lists every directive with its default value.
+# TinyKV configuration file. It lists every directive with its default value, commented out.
+# To change a directive, remove the # before its name. Leave the others as they are, so that they
+# follow the defaults of later versions.
 #
 # To use the file, pass its path as the first argument:
 #
@@ -46,7 +48,7 @@ pub fn default_config() -> String {
                 wrap(&mut text, line, ["# ", "# "], CONFIG_WIDTH);
             }
             let _ = writeln!(text, "# [{}]", notes(row).join("; "));
-            let _ = writeln!(text, "{} {}", row.name, row.default);
+            let _ = writeln!(text, "#{} {}", row.name, row.default);
         }
     }
     text

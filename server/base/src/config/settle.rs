@@ -104,8 +104,9 @@ impl<'a> PassedOver<'a> {
 }
 
 /// Defaults, then every assignment in order.
-pub(super) fn settle(assignments: &[Assignment]) -> ResolvedConfig {
+pub(super) fn settle(assignments: &[Assignment], is_disposable: bool) -> ResolvedConfig {
     let mut settled = ResolvedConfig::default();
+    settled.settings.is_disposable = is_disposable;
     let mut passed_over = PassedOver::default();
     let mut repeated = HashMap::new();
     for assignment in assignments {
@@ -128,9 +129,7 @@ pub(super) fn settle(assignments: &[Assignment]) -> ResolvedConfig {
             settled.wrong.push(assignment.name.clone());
         }
     }
-    if settled.settings.memory_only && !assignments.iter().any(|it| it.is("appendfsync")) {
-        settled.settings.appendfsync = AppendFsync::EverySecond;
-    }
+    settle_fsync(assignments, &mut settled.settings, &mut passed_over);
     match users::configured(assignments, &settled.settings) {
         Ok(users) => settled.settings.users = users,
         Err(wrong) => {
@@ -140,6 +139,33 @@ pub(super) fn settle(assignments: &[Assignment]) -> ResolvedConfig {
     }
     settled.notices = passed_over.notices();
     settled
+}
+
+/// Gives `appendfsync` the default of the node's mode, unless a line sets it. As in Redis, that line has no effect beside `appendonly no`.
+/// Every stock redis.conf has both `appendonly no` and `appendfsync everysec`, which nobody has chosen.
+fn settle_fsync<'a>(
+    assignments: &'a [Assignment],
+    settings: &mut Settings,
+    passed_over: &mut PassedOver<'a>,
+) {
+    let last = |name| assignments.iter().rfind(|it| it.is(name));
+    let is_no =
+        |it: &Assignment| matches!(&it.words[..], [word] if word.eq_ignore_ascii_case("no"));
+    let default = match settings {
+        // Data that is never kept needs no fsync.
+        _ if settings.is_disposable => AppendFsync::No,
+        _ if settings.memory_only => AppendFsync::EverySecond,
+        _ => AppendFsync::Always,
+    };
+    if let Some(line) = last("appendfsync") {
+        if !last("appendonly").is_some_and(is_no) {
+            return;
+        }
+        let reason =
+            "as in Redis, it does not apply beside appendonly no. To use it, delete appendonly no";
+        passed_over.value(line, (settings.appendfsync != default).then_some(reason));
+    }
+    settings.appendfsync = default;
 }
 
 fn rename(assignment: &Assignment, settings: &mut Settings) -> Result<(), String> {

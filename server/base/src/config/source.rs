@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 
 use super::settings::Settings;
 use super::settle::settle;
-use super::{Config, advice, disposable, include, lines, text};
+use super::{Config, advice, include, lines, text};
 
 /// The deepest nesting of includes. Deeper nesting counts as a cycle.
 const INCLUDE_DEPTH_MAX: usize = 16;
@@ -118,7 +118,6 @@ pub fn from_test_server_args(
     args: impl IntoIterator<Item = OsString>,
 ) -> Result<Invocation, ConfigError> {
     let reading = ConfigReader {
-        assignments: vec![disposable::default_line()],
         is_disposable: true,
         ..ConfigReader::default()
     };
@@ -167,7 +166,7 @@ fn absolute(file: &str) -> PathBuf {
 pub(super) fn read_settings(file: &Path) -> Result<Settings, ConfigError> {
     let mut reading = ConfigReader::default();
     reading.file(file, 0);
-    let settled = settle(&reading.assignments);
+    let settled = settle(&reading.assignments, false);
     reading.complaints.extend(settled.complaints);
     match reading.complaints.is_empty() {
         true => Ok(settled.settings),
@@ -178,8 +177,7 @@ pub(super) fn read_settings(file: &Path) -> Result<Settings, ConfigError> {
 impl ConfigReader {
     /// The values in force, and the notices for the operator.
     fn settle(mut self) -> Result<(Settings, Vec<String>), ConfigError> {
-        let mut settled = settle(&self.assignments);
-        settled.settings.is_disposable = self.is_disposable;
+        let settled = settle(&self.assignments, self.is_disposable);
         let contradiction = settled.contradiction(&self.assignments);
         self.complaints.extend(settled.complaints);
         self.complaints.extend(contradiction);

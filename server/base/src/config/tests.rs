@@ -50,27 +50,23 @@ fn lines_of_tinykv_conf_are_wrapped() {
 #[test]
 fn tinykv_conf_documents_every_directive_with_its_default_and_nothing_else() {
     let shipped = include_str!("../../../../tinykv.conf");
-    let mut documented = Vec::new();
-    let mut comment = 0;
-    for line in shipped.lines() {
-        match line.split(' ').next() {
-            None | Some("") => comment = 0,
-            Some(first) if first.starts_with('#') => comment += 1,
-            Some(name) => {
-                assert!(comment > 0, "{name} has no text");
-                documented.push(
-                    directives::lookup(name)
-                        .unwrap_or_else(|| panic!("{name} is no directive"))
-                        .name,
-                );
-            }
-        }
+    // An active line would keep its value when a later version changes the default.
+    let active = shipped
+        .lines()
+        .find(|line| !line.is_empty() && !line.starts_with('#'));
+    assert_eq!(active, None);
+    let (mut documented, mut uncommented) = (Vec::new(), String::new());
+    let (_, sections) = shipped.split_once("\n\n").expect("a heading");
+    for paragraph in sections.split("\n\n").filter(|it| !it.contains("# ---- ")) {
+        let (_text, line) = paragraph.trim().rsplit_once("\n#").expect(paragraph);
+        documented.extend(line.split(' ').next());
+        uncommented += &format!("{line}\n");
     }
     assert_eq!(
         documented,
         directives::all().map(|row| row.name).collect::<Vec<_>>()
     );
-    let (_dir, path) = file(shipped);
+    let (_dir, path) = file(&uncommented);
     assert_eq!(*configured(&[&path]).snapshot(), Settings::default());
 }
 
@@ -356,14 +352,47 @@ fn the_redis_conf_that_comes_with_redis_starts_the_server() {
         let notices = config.notices().iter();
         notices.filter(|text| text.contains(name)).count()
     };
-    assert_eq!(config.notices().len(), 3, "{:?}", config.notices());
-    for name in ["'daemonize'", "'appendonly'", "rdbcompression"] {
+    assert_eq!(config.notices().len(), 4, "{:?}", config.notices());
+    for name in [
+        "'daemonize'",
+        "'appendonly'",
+        "'appendfsync'",
+        "rdbcompression",
+    ] {
         assert_eq!(notice(name), 1, "{name}: {:?}", config.notices());
     }
-    assert_eq!(notice("appendfsync applies even with appendonly no"), 1);
+    assert_eq!(value(&config, "appendfsync"), "always");
     assert_eq!(value(&config, "appendonly"), "yes");
     assert_eq!(value(&config, "replica-read-only"), "yes");
     assert_eq!(value(&config, "slave-read-only"), "yes");
+}
+
+#[test]
+fn appendfsync_has_no_effect_beside_appendonly_no() {
+    for (text, options, expected) in [
+        ("appendfsync everysec\n", &[][..], "everysec"),
+        ("appendonly no\nappendfsync everysec\n", &[], "always"),
+        ("appendfsync no\nAppendOnly NO\n", &[], "always"),
+        ("appendonly no\n", &["--appendfsync", "no"], "always"),
+        (
+            "appendonly no\nappendfsync no\n",
+            &["--appendonly", "yes"],
+            "no",
+        ),
+        (
+            "appendonly no\nappendfsync no\n",
+            &["--memory-only", "yes"],
+            "everysec",
+        ),
+    ] {
+        let (_dir, path) = file(text);
+        let config = configured(&[&[path.as_str()], options].concat());
+        assert_eq!(
+            value(&config, "appendfsync"),
+            expected,
+            "{text} {options:?}"
+        );
+    }
 }
 
 /// Values in quotes, as Docker Compose and Kubernetes hand them on, and lines that others have left.
