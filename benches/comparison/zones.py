@@ -34,7 +34,7 @@ class Request:
 
     commands: list[bytes]
     has_subscribers: bool = False
-    has_leases: bool = True
+    has_leases: bool = False
 
 
 REQUESTS = {
@@ -45,8 +45,8 @@ REQUESTS = {
     "A pipeline of 100 `SET` and `GET` commands": Request([SET, GET] * 50),
     "`PUBLISH`, with subscribers on all nodes": Request([PUBLISH], has_subscribers=True),
     "A pipeline of 16 `SET` and `PUBLISH` commands, with subscribers": Request([SET, PUBLISH] * 8, has_subscribers=True),
-    "`GET` with `read-leases no`": Request([GET], has_leases=False),
-    "`SET` with `read-leases no`": Request([SET], has_leases=False),
+    "`GET` with `read-leases yes`": Request([GET], has_leases=True),
+    "`SET` with `read-leases yes`": Request([SET], has_leases=True),
 }
 
 

@@ -1,10 +1,8 @@
-//! With `read-leases no`, no answer rests on a lease, and all else works as before.
+//! By default, no answer rests on a lease.
 
 use tests::process::{Client, Cluster, Server, until};
 
 use super::settings::{PATIENT, ok, say, shows};
-
-const NO_LEASES: [&str; 2] = ["--read-leases", "no"];
 
 fn send(client: &mut Client, command: &str) {
     client
@@ -16,7 +14,6 @@ fn send(client: &mut Client, command: &str) {
 #[test]
 fn a_leader_answers_nothing_that_no_majority_confirms() {
     let cluster = Cluster::start(&["--election-hold-ms", "500"]);
-    shows(&cluster.nodes[0], "RAFT.CLUSTER SET read-leases no", "OK");
     shows(&cluster.nodes[0], "SET key old", "OK");
     let at = cluster.leader(None);
     let leader = &cluster.nodes[at];
@@ -28,7 +25,7 @@ fn a_leader_answers_nothing_that_no_majority_confirms() {
             "EVAL \"return redis.call('GET', KEYS[1])\" 1 key",
         ),
         (&["READONLY"], "GET key"),
-        (&["CLIENT", "STALENESS", "2000"], "GET key"),
+        (&["CLIENT", "STALENESS", "60000"], "SET key new NX"),
     ];
     let mut clients = cases.map(|(mode, command)| {
         let mut client = leader.client();
@@ -48,10 +45,25 @@ fn a_leader_answers_nothing_that_no_majority_confirms() {
     }
 }
 
+#[test]
+fn a_client_that_accepts_stale_data_reads_without_the_other_nodes() {
+    let cluster = Cluster::start(&[]);
+    shows(&cluster.nodes[0], "SET key old", "OK");
+    let at = cluster.leader(None);
+    let mut client = cluster.nodes[(at + 1) % 3].client();
+    assert_eq!(client.text(&["CLIENT", "STALENESS", "600000"]), "OK");
+    until("it reads", || {
+        (client.text(&["GET", "key"]) == "old").then_some(())
+    });
+    cluster.nodes[at].pause();
+    cluster.nodes[(at + 2) % 3].pause();
+    assert_eq!(client.text(&["GET", "key"]), "old");
+}
+
 /// The follower is frozen while its user loses a key. It finds the commands before or together with the news.
 #[test]
 fn a_follower_runs_no_command_with_outdated_users() {
-    let cluster = Cluster::start(&NO_LEASES);
+    let cluster = Cluster::start(&[]);
     let at = cluster.leader(None);
     let (leader, follower) = (&cluster.nodes[at], &cluster.nodes[(at + 1) % 3]);
     shows(leader, "SET key old", "OK");
@@ -106,7 +118,7 @@ fn all_nodes_read_and_try_scripts_as_reads() {
             "--busy-reply-threshold",
             "60000",
         ];
-        let cluster = Cluster::start(&[&NO_LEASES[..], &PATIENT, &others].concat());
+        let cluster = Cluster::start(&[&PATIENT[..], &others].concat());
         if sharding == "yes" {
             cluster
                 .nodes

@@ -288,12 +288,12 @@ pub(super) const ROWS: &[Directive] = &[
     .own(),
     Directive::new(
         "read-leases",
-        "yes",
+        "no",
         bool_of!(read_leases),
-        "Allows a node to serve reads and check user permissions under a lease, without contacting other nodes. A lease lasts for a \
-         fraction of a second after the other nodes have confirmed it, and is safe only if clocks never stop. Set `no` if a host may \
-         pause a node's virtual machine, for example for a snapshot or a live migration. Every request then waits for a round trip \
-         between the nodes. See docs/durability.md#paused-virtual-machines.",
+        "Allows a node to serve reads and check user permissions under a lease, without contacting other nodes. This saves a round trip \
+         between the nodes. A lease lasts for a fraction of a second after the other nodes have confirmed it, and is safe only if clocks \
+         never stop. Set `yes` on bare metal, or for a cache that tolerates a stale read after its virtual machine was paused. See \
+         docs/durability.md#read-leases.",
     )
     .of_leader()
     .own(),

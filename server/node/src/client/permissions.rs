@@ -79,6 +79,22 @@ impl PipelineRunner<'_> {
             && matches!(self.session.multi, Multi::No)
     }
 
+    /// Whether the request at `at` may run without asking the leader for the users. Its client has chosen to rely on this node's clock.
+    pub(super) fn is_stale_read_with_recent_users(&self, at: usize) -> bool {
+        if !matches!(
+            (self.session.reads(), &self.session.multi),
+            (Reads::Stale(_), Multi::No)
+        ) {
+            return false;
+        }
+        let args = self.pipeline.args(at);
+        let Lookup::Command(entry, _) = self.shared.registry.find(&args) else {
+            return false;
+        };
+        matches!(entry.runs, CommandHandler::Data(command) if !command.handler.writes(&args))
+            && users::are_recent(self.shared)
+    }
+
     fn needs_leader(&self, entry: &RegistryEntry, args: &[&[u8]]) -> bool {
         let may_be_stale = matches!(self.session.reads(), Reads::Stale(_));
         matches!(entry.runs, CommandHandler::Data(command) if !may_be_stale || command.handler.writes(args))

@@ -97,7 +97,7 @@ impl<'c> PipelineRunner<'c> {
         while at < self.pipeline.len() && self.may_go_on() {
             let mut are_current =
                 std::mem::take(&mut is_confirmed) || users::are_current(shared, &self.arrival);
-            if !are_current {
+            if !are_current && !self.is_stale_read_with_recent_users(at) {
                 if no_leader.is_none()
                     && !shared.store.read_leases.are_on()
                     && let Some(next) = Box::pin(self.run_unconfirmed(at)).await

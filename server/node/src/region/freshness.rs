@@ -2,7 +2,7 @@
 //!
 //! A completed ReadIndex round proves that memory has every write that any node acknowledged before the round began. So memory is never
 //! older than the start of the last successful round. A read with a staleness bound starts a round when half of the bound has passed. It
-//! waits only when the whole bound has passed. With `read-leases no` the clock proves no age, so each such read waits for a round.
+//! waits only when the whole bound has passed. Such a client has chosen to rely on the clock, so `read-leases` does not matter here.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -54,10 +54,6 @@ impl Freshness {
 /// Ready when memory is within the bound, and not older than `since_ns`; false if that could not be shown within the bound.
 pub(super) async fn within(region: &Region, bound: Duration, since_ns: u64) -> bool {
     let freshness = &region.freshness;
-    let since_ns = match region.store.read_leases.are_on() {
-        true => since_ns,
-        false => monotonic_ns(),
-    };
     let is_shown = || freshness.is_within(bound) && freshness.is_proven_since(since_ns);
     if !freshness.is_within(bound / 2) {
         ask(region);

@@ -8,8 +8,8 @@
 //! the change waits that long. A node without the lease asks again before it runs a data command. It fetches the users themselves, so a
 //! node that is far behind in the log still serves its clients. The response also carries the pause ([`crate::store::pause`]).
 //!
-//! **With `read-leases no`** an answer counts only for the requests that had arrived before the question left. Most commands
-//! at a follower do not wait for it (`client::unconfirmed`).
+//! **With `read-leases no`,** the default, an answer counts only for the requests that had arrived before the question left. Most commands
+//! at a follower do not wait for it (`client::unconfirmed`). Reads with CLIENT STALENESS still use the lease.
 //!
 //! **If the Root's leader is missing or slow,** any Region with slots renews the lease: a change is acknowledged only once all have it.
 //!
@@ -83,6 +83,13 @@ pub struct UsersLease {
     changing: tokio::sync::Mutex<()>,
 }
 
+impl UsersLease {
+    fn is_valid(&self, now_ns: u64) -> bool {
+        let asked_ns = self.asked_ns.load(Ordering::Acquire);
+        asked_ns > 0 && now_ns < asked_ns + LEASE_NS
+    }
+}
+
 /// A time by which a request had arrived. The clock is read at the first use, because most requests need none.
 #[derive(Default)]
 pub struct Arrival(OnceCell<u64>);
@@ -102,13 +109,19 @@ pub fn are_current(shared: &Arc<Shared>, arrival: &Arrival) -> bool {
 
 /// Whether the leader's last answer still counts.
 fn has_answer(shared: &Arc<Shared>, arrival: &Arrival) -> bool {
-    let (lease, now_ns) = (&shared.users_lease, monotonic_ns());
-    let asked_ns = lease.asked_ns.load(Ordering::Acquire);
-    let is_recent = asked_ns > 0 && now_ns < asked_ns + LEASE_NS;
-    if !shared.store.read_leases.are_on() {
-        return asked_ns > arrival.ns() && is_recent;
+    match shared.store.read_leases.are_on() {
+        true => are_recent(shared),
+        false => {
+            let lease = &shared.users_lease;
+            lease.asked_ns.load(Ordering::Acquire) > arrival.ns() && lease.is_valid(monotonic_ns())
+        }
     }
-    if !is_recent {
+}
+
+/// Whether the lease holds, by this node's clock. Renews it in the background when that is due.
+pub fn are_recent(shared: &Arc<Shared>) -> bool {
+    let (lease, now_ns) = (&shared.users_lease, monotonic_ns());
+    if !lease.is_valid(now_ns) {
         return false;
     }
     let claim = |due_ns| (now_ns >= due_ns).then_some(u64::MAX);
