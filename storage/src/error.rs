@@ -57,9 +57,9 @@ pub enum Error {
 impl Error {
     /// [`Error::Full`] if the disk or the quota is used up, and otherwise [`Error::Io`].
     pub(crate) fn full_or_io(error: io::Error) -> Self {
-        match error.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::Full,
-            _ => Self::Io(error),
+        match is_full(&error) {
+            true => Self::Full,
+            false => Self::Io(error),
         }
     }
 
@@ -70,6 +70,14 @@ impl Error {
             detail: detail.into(),
         }
     }
+}
+
+/// Whether the disk or the quota is used up.
+pub(crate) fn is_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
 }
 
 /// The result of everything in this crate that touches an engine.

@@ -139,6 +139,49 @@ wait "$PID" || fail "a node whose keys do not fit on its disk does not stop clea
 grep -q "This node stops without them" "$WORK/full.log" || fail "a node that cannot save its keys does not say so"
 echo "a memory-only cache outgrows its disk, and says so when it is to save its keys"
 
+# A quota of btrfs does not show in statvfs.
+at_a_quota() {
+    local DISK=$WORK/btrfs/subvolume
+    btrfs subvolume create "$DISK" >/dev/null
+    btrfs quota enable "$DISK"
+    btrfs qgroup limit 250M "$DISK"
+    start
+    says OK set kept value
+    load 0 40000
+    says "MISCONF*" set more value
+    says value get kept
+    says OK flushall
+    says OK set kept value
+    echo "at a quota only deletions are accepted, and they make room"
+
+    kill -9 "$PID"
+    wait "$PID" 2>/dev/null || true
+    for size in 1M 4K; do
+        dd if=/dev/zero of="$DISK/ballast" bs="$size" oflag=append conv=notrunc 2>/dev/null || true
+    done
+    start
+    says value get kept
+    says 1 del kept
+    rm "$DISK/ballast"
+    says OK set more value
+    echo "a node starts and deletes when another program has used up the quota"
+    kill -9 "$PID"
+    wait "$PID" 2>/dev/null || true
+}
+
+if grep -qw btrfs /proc/filesystems; then
+    need mkfs.btrfs btrfs-progs
+    mkdir "$WORK/btrfs"
+    truncate --size 8G "$WORK/btrfs.image"
+    mkfs.btrfs -q "$WORK/btrfs.image" >/dev/null
+    mount -o loop "$WORK/btrfs.image" "$WORK/btrfs" || fail "a btrfs image cannot be mounted"
+    trap 'kill -9 "$PID" 2>/dev/null || true; wait "$PID" 2>/dev/null || true; umount "$WORK/btrfs" "$WORK/disk" || true; clean_up' EXIT
+    at_a_quota
+    umount "$WORK/btrfs"
+else
+    echo "without a quota, because this kernel has no btrfs"
+fi
+
 # Three nodes with a disk each.
 
 # cluster_says PATTERN ID COMMAND...

@@ -425,9 +425,10 @@ impl LsmEngine {
             }
         }
         let least_seqno = self.database.seqno();
-        let mark = self
-            .appender
-            .commit(commit, bytes, least_seqno, &self.failure)?;
+        let paused = self.space.pause_probes();
+        let committed = (self.appender).commit(commit, bytes, least_seqno, &self.failure);
+        drop(paused);
+        let mark = committed.inspect_err(|error| self.space.note_error(error))?;
         if durability == Durability::Synced {
             self.raise_high_water(mark);
         }
@@ -578,7 +579,9 @@ impl Engine for LsmEngine {
     fn try_ingest(&self, records: FallibleRecords<'_>) -> Result<()> {
         self.failure.check()?;
         self.check_room(CHECK_BYTES)?;
-        self.ingest_all(records).map_err(|error| match error {
+        let ingested = self.ingest_all(records);
+        let ingested = ingested.inspect_err(|error| self.space.note_error(error));
+        ingested.map_err(|error| match error {
             // Nothing has changed: it may be tried again.
             Error::Full if self.compactor.is_some() => Error::Full,
             error => self.failure.record(error),

@@ -7,14 +7,20 @@
 //! Its size is the amount that a compaction may have to write before it can delete anything. It grows with the data ([`Reserve::want`]) if
 //! much space is free. Other writes are allowed only while [`Reserve::headroom_bytes`] is above 0, which requires the reserve to have its
 //! minimum size.
+//!
+//! The free space is what `statvfs` shows, or less if `quota` has found a hidden limit.
 
-use std::fs::{File, OpenOptions};
+mod quota;
+
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLockReadGuard};
 
+use self::quota::Quota;
+use crate::error::is_full;
 use crate::sum::{Sum, SumShare};
 use crate::{Error, Result};
 
@@ -58,7 +64,9 @@ pub struct Reserve {
     least_bytes: u64,
     /// How much there is to be compacted.
     wanted: Sum,
-    file: Mutex<File>,
+    /// `None` while the file is deleted: see [`Self::give_up`].
+    file: Mutex<Option<File>>,
+    quota: Quota,
     held_bytes: AtomicU64,
     /// The free space besides the reserve, at the last check.
     free_bytes: AtomicU64,
@@ -83,29 +91,33 @@ impl Reserve {
     }
 
     fn with_size(dir: &Path, least_bytes: u64) -> Result<Self> {
-        let mut options = OpenOptions::new();
-        let options = options.read(true).write(true).create(true).truncate(false);
-        let file = options.open(dir.join(FILE))?;
+        let file = open_file(dir)?;
         let there = file.metadata()?;
         let mut held_bytes = there.len().min(MOST_BYTES);
         // A copy of a data directory may have a hole instead.
         if there.blocks() * BLOCK_BYTES < held_bytes && allocate(&file, 0, held_bytes).is_err() {
             held_bytes = 0;
         }
-        file.set_len(held_bytes)?;
+        // At a quota, btrfs refuses even to set the length that a file has.
+        if there.len() != held_bytes {
+            file.set_len(held_bytes)?;
+        }
         let reserve = Self {
             dir: dir.to_owned(),
             least_bytes,
             wanted: Sum::default(),
-            file: Mutex::new(file),
+            file: Mutex::new(Some(file)),
+            quota: Quota::new(dir)?,
             held_bytes: AtomicU64::new(held_bytes),
             free_bytes: AtomicU64::new(0),
             checks: AtomicU64::new(0),
             owed: Sum::default(),
             flushing_bytes: AtomicU64::new(0),
         };
-        reserve.restore()?;
-        Ok(reserve)
+        match reserve.restore() {
+            Ok(()) | Err(Error::Full) => Ok(reserve),
+            Err(error) => Err(error),
+        }
     }
 
     /// A reserve on a file system without any free space.
@@ -120,20 +132,67 @@ impl Reserve {
     /// Makes sure that `bytes` can be written now, and releases as much of the reserve as that takes. Fails with [`Error::Full`] if even
     /// the whole reserve is too small, or if the claim would take space that is kept for other work.
     pub fn claim(&self, claim: SpacePriority, bytes: u64) -> Result<()> {
-        let free = self.check()?;
+        let free = self.check_for(bytes)?;
         let flushing = self.flushing_bytes.load(Ordering::Relaxed);
         let left = bytes.saturating_add(flushing + self.kept_from(claim));
         if free.saturating_add(self.held_bytes()) < left {
             return Err(Error::Full);
         }
-        let needed = bytes.saturating_add(flushing + SLACK_BYTES);
-        if free < needed {
-            self.give_up(needed - free)?;
+        self.make_room(free, bytes.saturating_add(flushing + SLACK_BYTES))?;
+        self.quota.spend(bytes);
+        Ok(())
+    }
+
+    /// Releases as much of the reserve as it takes to get from `free` to `needed` free bytes.
+    fn make_room(&self, mut free: u64, needed: u64) -> Result<()> {
+        while free < needed && self.held_bytes() > 0 {
+            if self.quota.left_bytes().is_none() {
+                return self.give_up(needed - free).map_err(Error::full_or_io);
+            }
+            // btrfs credits a quota only for whole extents, and each chunk of growth is one.
+            let bytes = (needed - free).max(GROWTH_BYTES);
+            self.give_up(bytes).map_err(Error::full_or_io)?;
+            free = self.probe(needed)?;
         }
         Ok(())
     }
 
-    fn file(&self) -> MutexGuard<'_, File> {
+    /// Reports that a write has found no room. The disk then counts as full as far as a probe finds it so, whatever `statvfs` says.
+    pub(super) fn found_full(&self) -> Result<()> {
+        self.probe(0)?;
+        self.keep_room_for_log()
+    }
+
+    /// The log claims room only once per megabyte, so some must stay free in between.
+    fn keep_room_for_log(&self) -> Result<()> {
+        match self.quota.left_bytes() {
+            Some(left) => self.make_room(left, SLACK_BYTES),
+            None => Ok(()),
+        }
+    }
+
+    /// Hold this while writing the journal, so that no probe takes its space.
+    pub(super) fn pause_probes(&self) -> RwLockReadGuard<'_, ()> {
+        self.quota.pause_probes()
+    }
+
+    /// Like [`Self::check`] before a write of `bytes`, with a probe if one is due.
+    fn check_for(&self, bytes: u64) -> io::Result<u64> {
+        let shown = self.shown_bytes()?;
+        if self.quota.is_probe_due(self.needed_bytes(bytes), shown) {
+            return self.probe(bytes);
+        }
+        Ok(self.note_free(shown))
+    }
+
+    /// Like [`Self::check_for`], but always with a probe.
+    fn probe(&self, bytes: u64) -> io::Result<u64> {
+        let shown = self.shown_bytes()?;
+        self.quota.probe(self.needed_bytes(bytes), shown);
+        Ok(self.note_free(shown))
+    }
+
+    fn file(&self) -> MutexGuard<'_, Option<File>> {
         self.file.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -150,15 +209,21 @@ impl Reserve {
     }
 
     fn give_up(&self, bytes: u64) -> io::Result<()> {
-        let file = self.file();
+        let mut slot = self.file();
         let held = self.held_bytes();
-        let left = held.saturating_sub(bytes.next_multiple_of(STEP_BYTES));
-        if left == held {
+        let mut left = held.saturating_sub(bytes.next_multiple_of(STEP_BYTES));
+        let Some(file) = slot.as_ref().filter(|_| left < held) else {
             return Ok(());
-        }
-        file.set_len(left)?;
+        };
         // Some file systems hand out freed blocks only when this is committed.
-        file.sync_all()?;
+        match file.set_len(left).and_then(|()| file.sync_all()) {
+            // At a quota, btrfs can delete a file, but not shorten it.
+            Err(error) if is_full(&error) => {
+                fs::remove_file(self.dir.join(FILE))?;
+                (*slot, left) = (None, 0);
+            }
+            shortened => shortened?,
+        }
         self.held_bytes.store(left, Ordering::Relaxed);
         self.check()?;
         tracing::info!(
@@ -173,9 +238,12 @@ impl Reserve {
         self.wanted.share()
     }
 
-    /// Whether [`Self::restore`] would enlarge the reserve, as of the last check.
-    pub fn can_grow(&self) -> bool {
-        self.growth_bytes(self.free_bytes.load(Ordering::Relaxed)) > 0
+    /// Whether [`Self::restore`] would probe for a quota or enlarge the reserve, as of the last check.
+    pub fn needs_restoring(&self) -> bool {
+        let free = self.free_bytes.load(Ordering::Relaxed);
+        self.quota.left_bytes().is_some()
+            || self.quota.is_probe_due(self.needed_bytes(0), free)
+            || self.growth_bytes(free) > 0
     }
 
     /// How much the reserve may grow. Up to the minimum size it has priority over ordinary writes; beyond, it leaves them as much as it
@@ -195,32 +263,58 @@ impl Reserve {
 
     /// Enlarges the reserve if there is spare free space. It grows in chunks, so a concurrent claim waits for only one chunk.
     pub fn restore(&self) -> Result<()> {
+        // Only a probe shows that space was freed below a quota.
+        if self.quota.left_bytes().is_some() {
+            self.probe(0)?;
+        }
         loop {
-            let free = self.check()?;
-            let file = self.file();
-            let held = self.held_bytes();
+            let free = self.check_for(0)?;
+            let mut slot = self.file();
             let more = self.growth_bytes(free).min(GROWTH_BYTES);
             if more == 0 {
-                return Ok(());
+                drop(slot);
+                return self.keep_room_for_log();
             }
-            match allocate(&file, held, more) {
-                Ok(()) => self.held_bytes.store(held + more, Ordering::Relaxed),
-                // Another writer took the space first.
-                Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                    return Ok(file.set_len(held)?);
+            match self.grow(&mut slot, more) {
+                Ok(()) => self.quota.spend(more),
+                // Another writer took the space first, or there is a quota.
+                Err(error) if is_full(&error) => {
+                    drop(slot);
+                    return self.found_full();
                 }
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
-    /// Asks the file system how much is free besides the reserve.
+    fn grow(&self, slot: &mut Option<File>, bytes: u64) -> io::Result<()> {
+        let file = match slot {
+            Some(file) => file,
+            None => slot.insert(open_file(&self.dir)?),
+        };
+        let held = self.held_bytes();
+        if let Err(error) = allocate(file, held, bytes) {
+            return file.set_len(held).and(Err(error));
+        }
+        self.held_bytes.store(held + bytes, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Asks the file system how much is free besides the reserve. It never probes, so it does not wait for the disk.
     pub fn check(&self) -> io::Result<u64> {
+        Ok(self.note_free(self.shown_bytes()?))
+    }
+
+    fn shown_bytes(&self) -> io::Result<u64> {
         let disk = rustix::fs::statvfs(&self.dir)?;
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
+    fn note_free(&self, shown: u64) -> u64 {
+        let free = shown.min(self.quota.left_bytes().unwrap_or(u64::MAX));
         self.free_bytes.store(free, Ordering::Relaxed);
         self.checks.fetch_add(1, Ordering::Relaxed);
-        Ok(free)
+        free
     }
 
     /// Counts the checks of the free space. A caller can watch this number to notice changes.
@@ -259,10 +353,15 @@ impl Reserve {
         self.least_bytes / MARGIN_PARTS
     }
 
+    /// The space for a write of `bytes`, the margin, a flush and the next checkpoints.
+    fn needed_bytes(&self, bytes: u64) -> u64 {
+        let kept = self.margin_bytes() + self.flushing_bytes.load(Ordering::Relaxed);
+        kept.saturating_add(self.owed_bytes()).saturating_add(bytes)
+    }
+
     /// The part of `free` that is left after the margin, a flush and the next checkpoints.
     fn spare_bytes(&self, free: u64) -> u64 {
-        let flushing = self.flushing_bytes.load(Ordering::Relaxed);
-        free.saturating_sub((self.margin_bytes() + flushing).saturating_add(self.owed_bytes()))
+        free.saturating_sub(self.needed_bytes(0))
     }
 
     fn is_whole(&self) -> bool {
@@ -288,6 +387,12 @@ impl Reserve {
         let free = self.free_bytes.load(Ordering::Relaxed);
         free.saturating_add(self.held_bytes()) < 2 * SLACK_BYTES
     }
+}
+
+fn open_file(dir: &Path) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    let options = options.read(true).write(true).create(true).truncate(false);
+    options.open(dir.join(FILE))
 }
 
 /// Gives the file blocks from `start` on.
@@ -383,6 +488,30 @@ mod tests {
         assert_eq!(growth(1000 * MB), 2 * MB, "the least size first");
         assert_eq!(growth(2 * MB), MB);
         assert_eq!(growth(MB), 0);
+    }
+
+    #[test]
+    fn a_write_without_room_counts_as_a_full_disk_until_a_probe_finds_room() {
+        let dir = tempfile::tempdir().unwrap();
+        let reserve = Reserve::with_size(dir.path(), 48 * MB).unwrap();
+        let set_room = |bytes| reserve.quota.room_bytes.store(bytes, Ordering::Relaxed);
+        set_room(12 * MB);
+        reserve.found_full().unwrap();
+        assert_eq!(reserve.check().unwrap(), 12 * MB);
+        assert_eq!(reserve.headroom_bytes(), 0);
+        reserve.claim(SpacePriority::Log, MB).unwrap();
+        assert_eq!(reserve.check().unwrap(), 11 * MB);
+        assert!(reserve.is_whole(), "deletions still have room");
+
+        set_room(0);
+        reserve.found_full().unwrap();
+        assert!(blocks(&dir) < 48 * MB, "the reserve is released");
+
+        set_room(u64::MAX);
+        assert!(reserve.needs_restoring());
+        reserve.restore().unwrap();
+        assert!(reserve.is_whole() && reserve.headroom_bytes() > 0);
+        assert_eq!(dir.path().read_dir().unwrap().count(), 1);
     }
 
     #[test]

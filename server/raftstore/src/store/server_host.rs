@@ -95,7 +95,7 @@ impl Host for ServerHost {
         if let Err(error) = self.reserve.check() {
             tracing::warn!("cannot measure the free disk space: {error}");
         }
-        if self.reserve.can_grow() && !self.restoring.swap(true, Ordering::Relaxed) {
+        if self.reserve.needs_restoring() && !self.restoring.swap(true, Ordering::Relaxed) {
             self.restore_reserve();
         }
     }

@@ -439,7 +439,9 @@ impl CompactionWorker {
         let is_behind = self.keyspace.tree.l0_run_count() >= MANY_RUNS;
         self.state.is_behind.store(is_behind, Ordering::Relaxed);
         let place = self.keyspace.path().display();
-        match engine_error(error) {
+        let error = engine_error(error);
+        self.space.note_error(&error);
+        match error {
             Error::Full => tracing::warn!(
                 "{place}: a compaction ran out of disk space, and will be retried. Deleted data takes space until it succeeds. \
                  Free space on the disk"

@@ -75,7 +75,8 @@ impl TrimWorker {
         let snapshots = &self.database.supervisor.snapshot_tracker;
         loop {
             let first = self.keyspace.tree.get_next_table_id();
-            match work(snapshots.get_seqno_safe_to_gc()).map_err(|it| engine_error(it.into())) {
+            let done = work(snapshots.get_seqno_safe_to_gc()).map_err(|it| engine_error(it.into()));
+            match done.inspect_err(|error| self.space.note_error(error)) {
                 Err(Error::Full) => tracing::warn!(
                     "the disk is full: this node cannot write its Raft log to a table file. Free space on the disk"
                 ),

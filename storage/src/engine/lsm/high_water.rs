@@ -28,9 +28,20 @@ pub(super) struct HighWaterMark {
 
 impl HighWaterMark {
     /// The mark of the engine in `dir`. `None` if the file is missing or torn.
-    pub(super) fn read(dir: &Path) -> Option<Self> {
-        let bytes = fs::read(dir.join(FILE)).ok()?;
-        let mut rest = bytes.as_slice();
+    pub(super) fn read(dir: &Path) -> io::Result<Option<Self>> {
+        let path = dir.join(FILE);
+        match fs::read(&path) {
+            Ok(bytes) => Ok(Self::decode(&bytes)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(io::Error::new(
+                error.kind(),
+                format!("{}: {error}", path.display()),
+            )),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut rest = bytes;
         let mark = Self {
             journal: rest.try_get_u64_le().ok()?,
             seqno: rest.try_get_u64_le().ok()?,

@@ -93,7 +93,7 @@ impl Journals {
 
     /// Fails if the newest journal is missing, or lacks a synced write.
     fn check(&self, dir: &Path, unsynced_tail: bool) -> Result<()> {
-        let mark = HighWaterMark::read(dir);
+        let mark = HighWaterMark::read(dir)?;
         let marked = path_of(dir, mark.map_or(0, |mark| mark.journal));
         let newest = self.paths.last();
         let Some(newest) = newest.filter(|it| number_of(it) >= number_of(&marked)) else {

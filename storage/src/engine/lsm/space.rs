@@ -1,13 +1,13 @@
 //! Detects a lack of disk space before an engine's write fails on it.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, RwLockReadGuard};
 
 use fjall::{AbstractTree as _, Keyspace};
 
-use crate::Result;
 use crate::engine::reserve::{Reserve, SpacePriority};
 use crate::sum::SumShare;
+use crate::{Error, Result};
 
 /// Free space is checked again after this many bytes. It is small compared with any sensible reserve.
 pub(super) const CHECK_BYTES: u64 = 1 << 20;
@@ -85,6 +85,22 @@ impl DiskSpace {
             reserve.flushing(0);
         }
         self.claim(SpacePriority::Checkpoint, bytes)
+    }
+
+    /// Tells the reserve if `error` is a lack of room, which may come from a quota that the reserve has not found yet.
+    pub(super) fn note_error(&self, error: &Error) {
+        let (Error::Full, Some(reserve)) = (error, &self.reserve) else {
+            return;
+        };
+        self.credit_bytes.store(0, Ordering::Relaxed);
+        if let Err(error) = reserve.found_full() {
+            tracing::warn!("cannot release the reserved disk space: {error}");
+        }
+    }
+
+    /// See [`Reserve::pause_probes`].
+    pub(super) fn pause_probes(&self) -> Option<RwLockReadGuard<'_, ()>> {
+        self.reserve.as_deref().map(Reserve::pause_probes)
     }
 
     /// Reports how much this engine has to compact. See [`Reserve::want`].

@@ -27,6 +27,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::background::Background;
 use super::journal::newest_journal;
 use crate::Result;
+use crate::error::is_full;
 
 /// Zeros written at once: an fsync of the log that begins meanwhile waits for them too.
 const CHUNK_BYTES: usize = 128 << 10;
@@ -120,9 +121,9 @@ impl Filler {
                 return;
             }
             match self.fill() {
-                Ok(is_full) => full = is_full,
+                Ok(has_no_hole) => full = has_no_hole,
                 // Writes are refused meanwhile, too.
-                Err(error) if error.kind() == io::ErrorKind::StorageFull => full = true,
+                Err(error) if is_full(&error) => full = true,
                 Err(error) => {
                     tracing::warn!(
                         "{}: cannot preallocate the journal, which makes writes slower: {error}",
