@@ -1,21 +1,40 @@
 //! A copy of a cluster that keeps the `backup-url` neither mixes its data into the original's backups nor deletes them.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
 use tests::process::{Cluster, Server, free_port, until};
 
-use super::backup_history::{back_up, field, warning};
+use super::backup_history::{back_up, field, forget_series, list, task, warning};
 use super::backups::{files, start, stop, wait_for};
 
 const KEEP_NOTHING: [&str; 2] = ["--backup-keep-days", "0"];
 
+fn copy(from: &Path, to: &Path) {
+    let copied = Command::new("cp").arg("-a").args([from, to]).status();
+    assert!(copied.expect("cp starts").success());
+}
+
 fn snapshot(node: &Server, to: &Path) {
     node.pause();
-    let copied = Command::new("cp").arg("-a").args([node.dir(), to]).status();
+    copy(node.dir(), to);
     node.go_on();
-    assert!(copied.expect("cp starts").success());
+}
+
+/// Flips the last bit of a file. Returns its new content.
+fn damage(file: impl AsRef<Path>) -> Vec<u8> {
+    let mut bytes = fs::read(&file).expect("read");
+    *bytes.last_mut().expect("a byte") ^= 1;
+    fs::write(file, &bytes).expect("written");
+    bytes
+}
+
+fn adopt(node: &Server) {
+    until("the old series has been quiet", || {
+        (node.client().text(&["RAFT.BACKUP", "ADOPT"]) == "1").then_some(())
+    });
 }
 
 fn set(node: &Server, key: &str) {
@@ -58,6 +77,8 @@ fn a_clone_of_an_idle_node_and_its_original_both_leave_their_series() {
     let backups = files(format!("{url}/{shared}/backups"));
 
     snapshot(&original, &dir.path().join("clone"));
+    // Like an exact clone of the machine, it cannot tell that it is elsewhere.
+    forget_series(&dir.path().join("clone"));
     original.pause();
     let options = [
         ["--backup-url", &url],
@@ -86,6 +107,166 @@ fn a_clone_of_an_idle_node_and_its_original_both_leave_their_series() {
     assert_eq!(restored_keys(&url, &shared), ["common"]);
     assert_eq!(restored_keys(&url, &own), ["common", "of the original"]);
     assert_eq!(restored_keys(&url, &of_clone), ["common", "of the clone"]);
+
+    // Without the claim, a restore would go on into the clone's writes.
+    let series = format!("{url}/{shared}");
+    damage(format!("{series}/claim"));
+    let said = Server::refused(&dir.path().join("new"), &["--restore", &series]);
+    assert!(said.contains("`claim` cannot be read"), "{said}");
+    let check = task("check", &url);
+    let said = String::from_utf8_lossy(&check.stdout);
+    assert!(
+        !check.status.success() && said.contains("`claim` cannot be read"),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_leader_leaves_a_series_whose_claim_is_damaged() {
+    let dir = TempDir::new().expect("a directory");
+    let url = format!("{}/backups", dir.path().display());
+    let node = start(&dir.path().join("data"), &url);
+    let old = field(&node, "backup_series");
+    let claim = format!("{url}/{old}/claim");
+    let damaged = damage(&claim);
+    set(&node, "key");
+    let new = next_series(&node, &old);
+    assert!(warning(&node).contains("claim is missing or damaged"));
+    assert_eq!(fs::read(claim).expect("read"), damaged);
+    back_up(&node);
+    assert_eq!(restored_keys(&url, &new), ["key"]);
+}
+
+/// Stops a node, and starts a copy of its directory after `prepare` has had it. The copy differs in nothing else.
+fn a_copy_of_a_stopped_node_is_restored_only_on_request(prepare: impl Fn(&Path)) {
+    let dir = TempDir::new().expect("a directory");
+    let url = format!("{}/backups", dir.path().display());
+    let (data, copied) = (dir.path().join("original"), dir.path().join("copy"));
+    let mut original = start(&data, &url);
+    set(&original, "common");
+    let own = field(&original, "backup_series");
+    stop(&mut original);
+    copy(&data, &copied);
+    [&data, &copied].into_iter().for_each(|dir| prepare(dir));
+
+    let mut copy = Server::start_on(original.port(), &copied, &["--backup-url", &url]);
+    let of_copy = next_series(&copy, &own);
+    set(&copy, "of the copy");
+    let moment = back_up(&copy);
+    stop(&mut copy);
+    let new = dir.path().join("new");
+    for time in ["", &moment] {
+        let said = Server::refused(&new, &["--restore", &url, "--restore-time", time]);
+        assert!(said.contains("may be from a copy"), "{said}");
+    }
+    assert!(list(&url).contains("may be a copy"));
+    assert_eq!(restored_keys(&url, &own), ["common"]);
+    assert_eq!(restored_keys(&url, &of_copy), ["common", "of the copy"]);
+    damage(format!("{url}/{of_copy}/lineage"));
+    let said = Server::refused(&new, &["--restore", &url]);
+    assert!(said.contains("lineage is missing or damaged"), "{said}");
+    damage(format!("{url}/{of_copy}/lineage"));
+
+    let original = start(&data, &url);
+    assert_eq!(field(&original, "backup_series"), own);
+    assert!(warning(&original).contains(&of_copy));
+}
+
+#[test]
+fn a_copy_of_a_stopped_node_begins_a_series_of_its_own() {
+    a_copy_of_a_stopped_node_is_restored_only_on_request(|_| ());
+}
+
+#[test]
+fn a_copy_from_before_an_upgrade_is_known_by_its_age() {
+    if fs::metadata(std::env::temp_dir()).is_ok_and(|dir| dir.created().is_ok()) {
+        a_copy_of_a_stopped_node_is_restored_only_on_request(|dir| {
+            fs::remove_file(dir.join("backup-location")).expect("removed");
+        });
+    }
+}
+
+#[test]
+fn a_node_at_another_port_continues_the_history_once_it_adopts_it() {
+    let dir = TempDir::new().expect("a directory");
+    let url = format!("{}/backups", dir.path().display());
+    let mut node = start(&dir.path().join("data"), &url);
+    let old = field(&node, "backup_series");
+    let before = back_up(&node);
+    node.move_to(free_port());
+    node.start_again();
+    node.wait_until_it_answers();
+    let new = next_series(&node, &old);
+    set(&node, "key");
+    adopt(&node);
+    stop(&mut node);
+    assert_eq!(restored_keys(&url, ""), ["key"]);
+    let (earlier, _dir) = Server::start_temporary(&["--restore", &url, "--restore-time", &before]);
+    assert_eq!(earlier.client().text(&["DBSIZE"]), "0");
+
+    node.start_again();
+    node.wait_until_it_answers();
+    back_up(&node);
+    assert_eq!(field(&node, "backup_series"), new);
+}
+
+/// Three nodes that have all made a backup.
+fn cluster(url: &str) -> Cluster {
+    let options = [
+        ["--backup-url", url],
+        ["--election-hold-ms", "30000"],
+        ["--backup-log-interval", "1"],
+    ];
+    let cluster = Cluster::start(options.as_flattened());
+    set(&cluster.nodes[0], "key");
+    cluster.nodes.iter().for_each(|node| drop(back_up(node)));
+    cluster
+}
+
+/// Stops the nodes, and starts them again at the same addresses. The first `copies` of them get copies of their directories.
+fn restart_with_copies(cluster: &mut Cluster, copies: usize) {
+    cluster.nodes.iter_mut().for_each(Server::kill);
+    for node in &cluster.nodes[..copies] {
+        let aside = node.dir().with_extension("aside");
+        fs::rename(node.dir(), &aside).expect("renamed");
+        copy(&aside, node.dir());
+    }
+    // Only these nodes can come to lead.
+    cluster.nodes[2].add_options(&["--leader-priority", "0", "--election-timeout-ms", "30000"]);
+    cluster.nodes.iter_mut().for_each(Server::start_again);
+    cluster
+        .nodes
+        .iter_mut()
+        .for_each(Server::wait_until_it_answers);
+}
+
+#[test]
+fn a_member_that_is_in_its_place_keeps_the_series_going_for_those_that_have_moved() {
+    let dir = TempDir::new().expect("a directory");
+    let url = format!("{}/backups", dir.path().display());
+    let mut cluster = cluster(&url);
+    restart_with_copies(&mut cluster, 2);
+    set(&cluster.nodes[0], "later");
+    cluster.nodes.iter().for_each(|node| drop(back_up(node)));
+    assert_eq!(files(&url).len(), 1);
+    assert_eq!(restored_keys(&url, ""), ["key", "later"]);
+}
+
+#[test]
+fn a_copy_of_a_stopped_cluster_with_the_same_addresses_begins_a_series_of_its_own() {
+    let dir = TempDir::new().expect("a directory");
+    let url = format!("{}/backups", dir.path().display());
+    let mut cluster = cluster(&url);
+    let old = field(&cluster.nodes[0], "backup_series");
+    restart_with_copies(&mut cluster, 3);
+    set(&cluster.nodes[0], "of the copy");
+    for node in &cluster.nodes {
+        next_series(node, &old);
+        back_up(node);
+    }
+    assert_eq!(restored_keys(&url, &old), ["key"]);
+    let said = Server::refused(&dir.path().join("new"), &["--restore", &url]);
+    assert!(said.contains("may be from a copy"), "{said}");
 }
 
 #[test]
@@ -145,14 +326,15 @@ fn a_cluster_whose_addresses_have_all_changed_keeps_its_old_series_until_it_adop
     assert_eq!(restored_keys(&url, &old), ["key"]);
     // A node that is killed while it writes an object leaves such a file.
     let unfinished = Path::new(&url).join(&old).join("unfinished-1");
-    std::fs::write(unfinished, "").expect("a file");
+    fs::write(unfinished, "").expect("a file");
 
-    until("the old series has been quiet", || {
-        (cluster.nodes[0].client().text(&["RAFT.BACKUP", "ADOPT"]) == "1").then_some(())
-    });
-    // A concurrent backup may overwrite the stored lineage. The other nodes then learn of the adoption with the next survey.
-    until("a backup of another node deletes the old series", || {
-        back_up(&cluster.nodes[1]);
-        (files(&url) == [Path::new(&url).join(&new)]).then_some(())
-    });
+    let stored = Path::new(&url).join(&new).join("lineage");
+    let outdated = fs::read(&stored).expect("read");
+    adopt(&cluster.nodes[0]);
+    // A concurrent backup may do this.
+    let written = stored.with_extension("new");
+    fs::write(&written, outdated).expect("written");
+    fs::rename(written, stored).expect("renamed");
+    back_up(&cluster.nodes[1]);
+    assert_eq!(files(&url), [Path::new(&url).join(new)]);
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use tests::process::{Cluster, Server, until};
 
@@ -38,11 +38,16 @@ pub(super) fn back_up(server: &Server) -> String {
     moment
 }
 
-fn list(url: &str) -> String {
-    let output = Command::new(tests::process::program())
-        .args(["--backup", "list", "--backup-url", url])
+/// Runs `tinykv-server --backup`.
+pub(super) fn task(word: &str, url: &str) -> Output {
+    Command::new(tests::process::program())
+        .args(["--backup", word, "--backup-url", url])
         .output()
-        .expect("it starts");
+        .expect("it starts")
+}
+
+pub(super) fn list(url: &str) -> String {
+    let output = task("list", url);
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).expect("text")
 }
@@ -79,9 +84,16 @@ fn make_gap(data: &Path, url: &str) -> Server {
     start(data, url)
 }
 
+/// Removes what the data directory knows of its series, and of its own location.
+pub(super) fn forget_series(data: &Path) {
+    for name in ["backup-lineage", "backup-location"] {
+        fs::remove_file(data.join(name)).expect("removed");
+    }
+}
+
 /// As if a version that knows no lineage had written them.
 fn remove_lineage(data: &Path, url: &str) {
-    fs::remove_file(data.join("backup-lineage")).expect("removed");
+    forget_series(data);
     for series in files(url) {
         fs::remove_file(series.join("lineage")).expect("removed");
     }

@@ -205,6 +205,71 @@ fn an_unreadable_earlier_backup_leads_to_a_full_backup() {
 }
 
 #[test]
+fn a_claim_that_may_not_be_read_is_neither_ignored_nor_replaced() {
+    let site = Site::new();
+    let server = site.first_node("1");
+    let is_claim = |request: &Request| request.path.ends_with("/claim");
+    let writes = Arc::new(Mutex::new(0));
+    let noted = Arc::clone(&writes);
+    site.refuse(DENIED, move |request| {
+        *noted.lock() += u32::from(is_claim(request) && request.method == "PUT");
+        is_claim(request) && request.method == "GET"
+    });
+    server.client().text(&["SET", "k", "v"]);
+    wait_for(&server, "err");
+    assert_eq!(*writes.lock(), 0);
+    let file = site.dir.path().join("first.credentials");
+    let options = [
+        "--restore",
+        URL,
+        "--backup-credentials-file",
+        &file.to_string_lossy(),
+    ];
+    let said = Server::refused(&site.dir.path().join("new"), &options);
+    assert!(said.contains("/claim") && said.contains(DENIED.1), "{said}");
+
+    site.refuse(DENIED, |_| false);
+    wait_until_the_log_is_saved(&server);
+    assert_eq!(site.restored_value("k"), "v");
+}
+
+#[test]
+fn a_backup_prunes_nothing_while_another_node_makes_one() {
+    let site = Site::new();
+    let first = site.first_node("1");
+    let second = site.second_node(&first, "1");
+    wait_until_it_knows_the_series(&second);
+    first
+        .client()
+        .text(&["CONFIG", "SET", "backup-keep-days", "0"]);
+    first.client().text(&["SET", "k", "v"]);
+    let is_held = Arc::new(Mutex::new(false));
+    let noted = Arc::clone(&is_held);
+    site.refuse(DOWN, move |request| {
+        let is_manifest = request.method == "PUT" && request.path.contains("/backups/");
+        let holds = is_manifest && request.is_signed_by("second");
+        *noted.lock() |= holds;
+        holds
+    });
+    std::thread::scope(|scope| {
+        let slow = scope.spawn(|| back_up(&second));
+        until("its parts are written", || is_held.lock().then_some(()));
+        let before = site.bucket.objects();
+        back_up(&first);
+        let after = site.bucket.objects();
+        site.refuse(DOWN, |_| false);
+        let mut needed = before
+            .keys()
+            .filter(|key| key.contains("/parts/") || key.contains("/log/"));
+        assert!(needed.all(|key| after.contains_key(key)));
+        slow.join().expect("no panic");
+    });
+    back_up(&first);
+    assert_eq!((site.count("/backups/"), site.count("/running/")), (1, 0));
+    assert_eq!(site.restored_value("k"), "v");
+}
+
+#[test]
 fn backups_that_cannot_be_deleted_are_a_warning_until_they_can() {
     let site = Site::new();
     let server = site.first_node("3600");

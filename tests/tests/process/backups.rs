@@ -1,14 +1,23 @@
 //! Backups into a directory. `tests/suites/moving.sh` adds load, lost leaders and S3.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
+use parking_lot::Mutex;
 use rustix::process::Signal;
-use tests::process::{Cluster, Server, until};
+use tests::process::{Cluster, Server, free_port, until};
+
+/// The same port at each start in `dir`. At another one, the node would count as moved.
+fn port_of(dir: &Path) -> u16 {
+    static PORTS: Mutex<BTreeMap<PathBuf, u16>> = Mutex::new(BTreeMap::new());
+    *PORTS.lock().entry(dir.to_owned()).or_insert_with(free_port)
+}
 
 pub(super) fn start(dir: &Path, url: &str) -> Server {
-    let server = Server::start(
+    let server = Server::start_on(
+        port_of(dir),
         dir,
         &[
             "--backup-url",

@@ -117,6 +117,40 @@ fn encryption_is_turned_on_and_the_key_is_changed_while_backups_continue() {
 }
 
 #[test]
+fn the_claim_does_not_keep_an_old_key_in_use() {
+    let mut site = Site::new();
+    set_keys(&mut site, &[OLD_KEY]);
+    let server = site.start(&[]);
+    wait_for(&server, "backup_status", "ok");
+    let claim = |site: &Site| {
+        let mut objects = site.bucket.objects().into_iter();
+        objects
+            .find(|(key, _)| key.ends_with("/claim"))
+            .expect("a claim")
+    };
+    let (name, old) = claim(&site);
+    set_keys(&mut site, &[NEW_KEY, OLD_KEY]);
+    server.client().text(&["SET", "k", VALUE]);
+    back_up(&server);
+    assert_ne!(claim(&site).1, old);
+    until("the head has the new key", || {
+        // The key's id follows the header of 16 bytes.
+        let head = site
+            .bucket
+            .objects()
+            .remove(&name.replace("/claim", "/head"))?;
+        (head[16..24] != old[16..24]).then_some(())
+    });
+
+    // An earlier version leaves the claim under its key, even when that is retired.
+    site.bucket.put(&name, &old);
+    set_keys(&mut site, &[NEW_KEY]);
+    until("the claim is replaced", || {
+        (claim(&site).1 != old).then_some(())
+    });
+}
+
+#[test]
 fn a_member_with_the_key_reports_a_leader_without_it() {
     let mut site = Site::new();
     let url = site.file("backups").display().to_string();

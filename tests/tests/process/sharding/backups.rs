@@ -1,10 +1,11 @@
 //! Backups, restores and imports of sharded clusters.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Barrier, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::UNIX_EPOCH;
 
@@ -203,6 +204,72 @@ fn restores_are_causally_consistent_through_sharding_moves_and_a_failover() {
         );
         assert_eq!(say(&mut new.client(), "DBSIZE"), (500 + LINKS).to_string());
     }
+}
+
+/// Sends RAFT.BACKUP to all nodes at once, several times. Returns the times of the backups.
+fn back_up_concurrently(nodes: &[Server]) -> Vec<String> {
+    let together = Barrier::new(nodes.len());
+    let ask = |node: &Server| {
+        let mut client = node.client();
+        let mut ask = |_| {
+            together.wait();
+            say(&mut client, "RAFT.BACKUP")
+        };
+        Vec::from_iter((0..8).map(&mut ask))
+    };
+    let moments: Vec<_> = thread::scope(|scope| {
+        let threads = Vec::from_iter(nodes.iter().map(|node| scope.spawn(move || ask(node))));
+        let replies = threads.into_iter().map(|it| it.join().expect("no panic"));
+        replies.flatten().collect()
+    });
+    assert!(moments.iter().all(|it| it.ends_with('Z')), "{moments:?}");
+    for node in nodes {
+        assert_eq!(node.client().info("persistence", "backup_failures"), "0");
+        let info = say(&mut node.client(), "INFO persistence");
+        assert!(!info.contains("backup_warning"), "{info}");
+    }
+    moments
+}
+
+#[test]
+fn concurrent_backups_of_several_nodes_are_all_whole() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [url, key] = ["backups", "key"].map(|name| format!("{}/{name}", dir.path().display()));
+    fs::write(&key, "5a".repeat(32)).expect("written");
+    let encrypted = ["--backup-key-file", &key];
+    let cluster = Cluster::start(&[&saving(&url, "1")[..], &encrypted].concat());
+    wait_for(&cluster.nodes[0], "ok");
+    shard(&cluster.nodes, "ON");
+    let chain = Chain::start(cluster.nodes[0].client());
+    let check = || task(&url, &[&["check"][..], &encrypted].concat()).expect("whole");
+
+    let moments = back_up_concurrently(&cluster.nodes);
+    assert_eq!(
+        BTreeSet::from_iter(&moments).len(),
+        moments.len(),
+        "{moments:?}"
+    );
+    let checked = check();
+    let is_listed = |moment: &String| checked.contains(&format!("backup {moment}"));
+    assert!(moments.iter().all(is_listed), "{checked}");
+
+    // Each backup now prunes all that it does not need itself.
+    for node in &cluster.nodes {
+        assert_eq!(
+            say(&mut node.client(), "CONFIG SET backup-keep-days 0"),
+            "OK"
+        );
+    }
+    let least = chain.len();
+    back_up_concurrently(&cluster.nodes);
+    chain.end();
+    drop(cluster);
+    assert!(check().matches("  backup ").count() <= 3);
+    let new = Server::start(
+        &dir.path().join("new"),
+        &options(&["--restore", &url, "--backup-key-file", &key]),
+    );
+    assert!(Chain::len_on(&new) >= least);
 }
 
 #[test]

@@ -9,6 +9,12 @@
 //! [disputed](super::lineage::dispute_all).
 //!
 //! The previous writer notices the loss only at its next save. Until then, a process that may be a copy does not prune.
+//!
+//! That works only while both clusters run. [`origin`] notices a copy whose original is stopped.
+//!
+//! Only a missing object is no claim. A damaged one may have ended the series, so the leader leaves both as they are.
+
+pub(super) mod origin;
 
 use std::time::Duration;
 
@@ -16,10 +22,12 @@ use node::services::Shared;
 use storage::ids::Term;
 use storage::proto::backup::Claim;
 
-use super::lineage;
+use self::origin::Origin;
 use super::log::RegionLog;
 use super::place::SeriesPosition;
+use super::repository::{Damaged, KeyId, MissingKey};
 use super::series::Series;
+use super::{describe, lineage, survey};
 
 /// Whether a node may write into a series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,18 +43,36 @@ pub(super) enum Access {
 }
 
 /// What this process knows about its own claims. It outlives failures of the storage.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Claimant {
     /// The series in which it has last found its own claim, and until when the series was saved then.
     held: Option<(String, u64)>,
     /// It has followed another leader. So the previous writer belongs to this cluster, or that leader has delayed the pruning already.
     pub(super) has_followed: bool,
+    /// The key with which it has last written a claim.
+    key: Option<KeyId>,
+    pub(super) origin: Origin,
 }
 
 impl Claimant {
+    pub(super) fn new(shared: &Shared) -> Self {
+        Self {
+            held: None,
+            has_followed: false,
+            key: None,
+            origin: Origin::examine(shared),
+        }
+    }
+
     /// For a node that does not lead, and knows of `term`.
     pub(super) fn as_follower(series: &Series<'_>, term: Term) -> anyhow::Result<Access> {
-        let claim = series.claim()?;
+        let claim = match series.claim() {
+            // The leader deals with these.
+            Err(error) if error.is::<Damaged>() || error.is::<MissingKey>() => {
+                return Ok(Access::Denied);
+            }
+            claim => claim?,
+        };
         Ok(match claim.ended_ms == 0 && claim.term <= term.get() {
             true => Access::Granted,
             false => Access::Denied,
@@ -65,7 +91,16 @@ impl Claimant {
         if lineage::is_disputed(&lineage::known(shared), &series.name) {
             return Ok(Access::Lost);
         }
-        let claim = series.claim()?;
+        let claim = match series.claim() {
+            // The key is retired. The head is readable, so the series was written with a later key, and has not ended.
+            Err(error) if error.is::<MissingKey>() => series.head().map(|_| Claim::default())?,
+            Err(error) if error.is::<Damaged>() => {
+                survey::note_damage(shared, &describe(&error));
+                lineage::dispute_all(shared);
+                return Ok(Access::Lost);
+            }
+            claim => claim?,
+        };
         if claim.ended_ms > 0 {
             return self.give_up(shared, series, claim);
         }
@@ -77,6 +112,10 @@ impl Claimant {
                 &place.stored
             };
             self.held = Some((series.name.clone(), seen.until_ms));
+            // A restore needs the claim, so it must not keep an old key in use.
+            if self.key != series.repository.current_key()? {
+                self.put(series, &claim)?;
+            }
             return Ok(Access::Granted);
         }
         if claim.term >= term.get() {
@@ -96,13 +135,23 @@ impl Claimant {
             || claim.term > 0 && claim.writer.is_empty()
             || place.stored.entry_hash == 0;
         let delayed_ms = shared.store.time.unix_now_ms() + notice.as_millis() as u64;
-        series.put_claim(&Claim {
-            term: term.get(),
-            writer: shared.store.run_id.clone(),
-            prune_from_ms: (claim.prune_from_ms).max(if has_no_rival { 0 } else { delayed_ms }),
-            ended_ms: 0,
-        })?;
+        self.put(
+            series,
+            &Claim {
+                term: term.get(),
+                writer: shared.store.run_id.clone(),
+                prune_from_ms: (claim.prune_from_ms).max(if has_no_rival { 0 } else { delayed_ms }),
+                ended_ms: 0,
+            },
+        )?;
         Ok(Access::JustClaimed)
+    }
+
+    fn put(&mut self, series: &Series<'_>, claim: &Claim) -> anyhow::Result<()> {
+        let key = series.repository.current_key()?;
+        series.put_claim(claim)?;
+        self.key = key;
+        Ok(())
     }
 
     /// Tells the next writer that this process has stopped, if it has the claim.

@@ -8,7 +8,9 @@
 //! * it has no such object, and fits into this node's past ([`is_predecessor`]).
 //!
 //! A copy of a cluster has the same lineage as its original. So when there is a sign of a copy, all series so far become *disputed*. The
-//! cluster neither continues nor deletes them, until the operator sends RAFT.BACKUP ADOPT.
+//! cluster neither writes nor deletes them, and a restore does not take its later series for their continuation, until the operator sends
+//! RAFT.BACKUP ADOPT. Any node may overwrite the current series' object with an older view. So an adoption is also recorded in the object
+//! of the adopted series, which has no other writer.
 //!
 //! Each node keeps the lineage in a file, and merges it with the object of the current series ([`super::survey`]). So the lineage survives
 //! restarts, gaps and the replacement of all members. If it is lost anyway, old series are just not deleted.
@@ -70,6 +72,37 @@ fn set_disputed(shared: &Shared, wanted: bool) -> Vec<String> {
     changed
 }
 
+/// Adds the adoptions that are recorded in the series `all` to the `lineage` of `current`. An unreadable record leaves its dispute open.
+pub(super) fn with_adoptions(
+    mut lineage: Lineage,
+    current: &Series<'_>,
+    all: &[Series<'_>],
+) -> Lineage {
+    for series in all {
+        if is_disputed(&lineage, &series.name)
+            && let Ok(Some(record)) = series.lineage()
+            && record.own.contains(&current.name)
+        {
+            lineage = merge(&lineage, &record);
+        }
+    }
+    lineage
+}
+
+/// Records the adoptions that `known` has in the adopted series among `all`.
+pub(super) fn record_adoptions(known: &Lineage, all: &[Series<'_>]) -> anyhow::Result<()> {
+    for series in all.iter().filter(|it| owns(known, it)) {
+        let count = known.disputes.get(&series.name);
+        if count.is_some()
+            && let Ok(Some(record)) = series.lineage()
+            && record.disputes.get(&series.name) < count
+        {
+            series.put_lineage(known)?;
+        }
+    }
+    Ok(())
+}
+
 /// The lineage that this node knows.
 pub(super) fn known(shared: &Shared) -> Lineage {
     shared.backups.lineage.lock().clone()
@@ -77,7 +110,15 @@ pub(super) fn known(shared: &Shared) -> Lineage {
 
 /// Reads the file, at the start.
 pub(super) fn recall(shared: &Shared) {
-    let bytes = fs::read(path(shared)).unwrap_or_default();
+    let bytes = fs::read(path(shared)).unwrap_or_else(|error| {
+        if error.kind() != io::ErrorKind::NotFound {
+            tracing::warn!(
+                "backup: cannot read {}, so the copy in the backups is used: {error}",
+                path(shared).display()
+            );
+        }
+        Vec::new()
+    });
     let encoded = bytes.strip_prefix(&stamp(shared)[..]).unwrap_or_default();
     *shared.backups.lineage.lock() = Lineage::decode(encoded).unwrap_or_default();
 }
@@ -155,7 +196,7 @@ pub(super) fn ends_before(series: &Series<'_>, next: &Series<'_>) -> anyhow::Res
 }
 
 /// Unix time at which this node's log was created, if the file system records it.
-fn born_ms(shared: &Shared) -> Option<u64> {
+pub(super) fn born_ms(shared: &Shared) -> Option<u64> {
     let log = fs::metadata(shared.store.config.load().dir.join("raft")).ok()?;
     let born = log.created().ok()?.duration_since(UNIX_EPOCH).ok()?;
     Some(born.as_millis() as u64).filter(|born_ms| *born_ms > 0)
@@ -165,8 +206,8 @@ fn path(shared: &Shared) -> PathBuf {
     shared.store.config.load().dir.join(FILE)
 }
 
-/// Ties the file to this data directory's identity.
-fn stamp(shared: &Shared) -> Vec<u8> {
+/// Ties a file to this data directory's identity.
+pub(super) fn stamp(shared: &Shared) -> Vec<u8> {
     [
         &shared.store.cluster_id[..],
         &shared.store.birth.to_le_bytes(),

@@ -1,10 +1,14 @@
 //! Makes backups: on the leader when one is due, and on any node for RAFT.BACKUP.
+//!
+//! Several nodes may do so at once. Each backup has names of its own, and [`running`] keeps the others from pruning what it needs.
+
+mod running;
 
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow, bail, ensure};
 use base::config::backup::BackupSettings;
 use crossbeam_channel::Receiver;
 use node::services::Shared;
@@ -14,13 +18,14 @@ use storage::proto::backup::Manifest;
 
 use super::layers::{self, UnreadableBase};
 use super::layout::RegionLayout;
-use super::moment::BackupMoment;
+use super::moment::{self, BackupMoment};
 use super::pace::BackupPace;
 use super::remote_snapshot::CheckpointSource;
 use super::repository::{Damaged, Unavailable};
 use super::series::{self, BackupId, Series};
 use super::survey::{self, Surveys};
 use super::{claim, count_keys, describe, goes_on, lineage, of_region, open, time};
+use crate::cluster::identity;
 
 /// A reader has one part of each layer in memory.
 const MAX_LAYERS: usize = 8;
@@ -97,10 +102,10 @@ fn make_and_prune(shared: &Shared) -> anyhow::Result<u64> {
         repository: &repository,
         name: own_series(shared)?,
     };
-    let id = add_backup(shared, &series)?;
+    let id = running::marked(shared, &series, || add_backup(shared, &series))?;
     let mut state = shared.backups.state.lock();
     if state.series == series.name {
-        state.last_ms = id.unix_ms;
+        state.last_ms = state.last_ms.max(id.unix_ms);
     }
     drop(state);
     let not_pruned = prune(shared, &series, id).err().map(|error| Warning {
@@ -128,9 +133,11 @@ fn prune(shared: &Shared, series: &Series<'_>, newest: BackupId) -> anyhow::Resu
         series.put_lineage(&lineage::known(shared))?;
     }
     if claim::allows_pruning(shared, series)? {
-        series.prune(since_ms)?;
+        if !running::is_another_running(shared, series)? {
+            series.prune(since_ms)?;
+        }
         for ended in earlier {
-            if (ended.span_ms()?).is_none_or(|(_, until_ms)| until_ms < since_ms) {
+            if has_expired(shared, &ended, since_ms)? {
                 ended.delete()?;
             }
         }
@@ -140,7 +147,10 @@ fn prune(shared: &Shared, series: &Series<'_>, newest: BackupId) -> anyhow::Resu
         );
     }
     let oldest = series.backups()?.first().copied().unwrap_or(newest);
-    if let Some((region, index)) = series.hole(oldest)? {
+    // Another node may be pruning. It deletes a manifest before the log after it.
+    if let Some((region, index)) = series.hole(oldest)?
+        && series.backups()?.first().is_none_or(|it| *it == oldest)
+    {
         survey::note_damage(
             shared,
             &format!(
@@ -150,6 +160,17 @@ fn prune(shared: &Shared, series: &Series<'_>, newest: BackupId) -> anyhow::Resu
         );
     }
     Ok(())
+}
+
+/// Whether `series` has no moment since `since_ms`.
+fn has_expired(shared: &Shared, series: &Series<'_>, since_ms: u64) -> anyhow::Result<bool> {
+    // Without a readable head, the log may reach up to the time at which the next backup was due.
+    let unknown_ms = match series.head()?.index {
+        0 => shared.store.config.load().backup.interval_seconds * 1000,
+        _ => 0,
+    };
+    let span = series.written_span_ms()?;
+    Ok(span.is_none_or(|(_, until_ms)| until_ms + unknown_ms < since_ms))
 }
 
 fn add_backup(shared: &Shared, series: &Series<'_>) -> anyhow::Result<BackupId> {
@@ -173,6 +194,7 @@ fn add_backup(shared: &Shared, series: &Series<'_>) -> anyhow::Result<BackupId> 
         }
         thread::sleep(RESTARTS.1);
     }
+    ensure!(shared.regions.is_sharded(), "the cluster has no leader");
     bail!("the Regions keep changing, or one has no leader: see RAFT.SHARD STATUS")
 }
 
@@ -191,20 +213,23 @@ fn try_backup(
     let Some(BackupMoment { id, sources, cut }) = moment else {
         return Ok(None);
     };
+    let (cut_ms, id) = (cut.as_ref().map(|_| id.unix_ms), moment::own_id(shared, id));
+    // While the members change, two nodes may still arrive at one id.
+    let name = format!("{id}-{:016x}", identity::random_u64()?);
     let keys = count_keys(shared)?;
     let shares = sources
         .into_iter()
-        .map(|(region, source)| write_share(shared, series, id, region, &source));
+        .map(|(region, source)| write_share(shared, series, &name, region, &source));
     let written: anyhow::Result<Vec<_>> = shares.collect();
     // The manifest promises that its moment can be restored, but the checkpoint lacks the writes since it began.
     let written = written.and_then(|written| {
-        save_until(shared, series, id.unix_ms)?;
+        save_until(shared, series, cut_ms.unwrap_or(id.unix_ms))?;
         Ok(written)
     });
     // Parts that cannot be deleted now are pruned later.
     let mut regions = written.inspect_err(|error| {
         if !error.is::<Unavailable>() {
-            drop(series.delete_parts(|layer| layer.starts_with(&id.to_string())));
+            drop(series.delete_parts(|layer| layer.starts_with(&name)));
         }
     })?;
     let root = regions.remove(0);
@@ -229,13 +254,13 @@ fn try_backup(
 fn write_share(
     shared: &Shared,
     series: &Series<'_>,
-    id: BackupId,
+    name: &str,
     region: RegionId,
     source: &CheckpointSource<'_>,
 ) -> anyhow::Result<Manifest> {
     let layer = match region {
-        FIRST_REGION => id.to_string(),
-        _ => format!("{id}-{region}"),
+        FIRST_REGION => name.to_owned(),
+        _ => format!("{name}-{region}"),
     };
     match base_backup(series, region).and_then(|below| write(series, &layer, &below, source)) {
         Err(error) if error.is::<Unavailable>() => Err(error),

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use bytes::Bytes;
 use prost::Message;
 use state_machine::framing;
-use storage::ids::{FIRST_REGION, RegionId};
+use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::peer_storage::bootstrap::FIRST_INDEX;
 use storage::proto::backup::{Claim, Cut, Head, Lineage, Manifest};
 
-use super::repository::{Damaged, Repository, UNFINISHED, Unavailable, readable};
+use super::repository::{Damaged, Repository, UNFINISHED, readable};
 use super::{of_region, time};
 
 /// A folder named by its start and its cluster, such as `20260301T143000.000123456Z-` and 32 hexadecimal digits.
@@ -32,6 +32,13 @@ impl fmt::Display for BackupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&pair(self.unix_ms, self.index))
     }
+}
+
+/// Says that a node has begun a backup, and has not finished it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RunningMark {
+    pub(super) unix_ms: u64,
+    pub(super) store: StoreId,
 }
 
 /// Such names sort as their numbers do.
@@ -175,9 +182,9 @@ impl<'r> Series<'r> {
             .map(drop)
     }
 
-    /// `None` if it is damaged, or if only versions that know no lineage have written the series.
+    /// `None` if only versions that know no lineage have written the series.
     pub(super) fn lineage(&self) -> anyhow::Result<Option<Lineage>> {
-        let bytes = self.get_if_readable(&self.path("lineage"))?;
+        let bytes = self.repository.get_if_present(&self.path("lineage"))?;
         Ok(bytes.map(Lineage::decode).transpose()?)
     }
 
@@ -187,12 +194,10 @@ impl<'r> Series<'r> {
             .map(drop)
     }
 
-    /// Empty if only versions that know no claims have written the series, or if it cannot be read, as with a retired encryption key.
+    /// Empty if only versions that know no claims have written the series.
     pub(super) fn claim(&self) -> anyhow::Result<Claim> {
-        match self.repository.get(&self.path("claim")) {
-            Err(error) if error.is::<Unavailable>() => Err(error),
-            bytes => Ok(Claim::decode(bytes.unwrap_or_default())?),
-        }
+        let bytes = self.repository.get_if_present(&self.path("claim"))?;
+        Ok(Claim::decode(bytes.unwrap_or_default())?)
     }
 
     pub(super) fn put_claim(&self, claim: &Claim) -> anyhow::Result<()> {
@@ -203,7 +208,35 @@ impl<'r> Series<'r> {
 
     /// If two clusters have written the series, the last moment before that. Later objects may mix their data.
     pub(super) fn ended_ms(&self) -> anyhow::Result<Option<u64>> {
-        Ok(Some(self.claim()?.ended_ms).filter(|ended_ms| *ended_ms > 0))
+        let claim = self.claim().context(
+            "the object `claim` cannot be read, and only it tells whether a copy of the cluster has written into the series. If it is \
+             lost for good, delete it, and give a restore-time before any such copy was started",
+        )?;
+        Ok(Some(claim.ended_ms).filter(|ended_ms| *ended_ms > 0))
+    }
+
+    fn mark_path(&self, mark: RunningMark) -> String {
+        self.path(format_args!(
+            "running/{}",
+            pair(mark.unix_ms, mark.store.get())
+        ))
+    }
+
+    pub(super) fn marks(&self) -> anyhow::Result<Vec<RunningMark>> {
+        let pairs = self.pairs("running")?.into_iter();
+        let marks = pairs.map(|(unix_ms, store)| RunningMark {
+            unix_ms,
+            store: StoreId(store),
+        });
+        Ok(marks.collect())
+    }
+
+    pub(super) fn put_mark(&self, mark: RunningMark) -> anyhow::Result<()> {
+        self.repository.put(&self.mark_path(mark), &[]).map(drop)
+    }
+
+    pub(super) fn delete_mark(&self, mark: RunningMark) -> anyhow::Result<()> {
+        self.repository.delete(&self.mark_path(mark))
     }
 
     /// The backups, the oldest first.
@@ -227,12 +260,17 @@ impl<'r> Series<'r> {
 
     /// The first and the last moment that can be restored; `None` without a backup.
     pub(super) fn span_ms(&self) -> anyhow::Result<Option<(u64, u64)>> {
+        let span = self.written_span_ms()?;
+        let limit_ms = self.ended_ms()?.unwrap_or(u64::MAX);
+        let span = span.filter(|(first_ms, _)| *first_ms <= limit_ms);
+        Ok(span.map(|(first_ms, last_ms)| (first_ms, last_ms.min(limit_ms))))
+    }
+
+    /// Like [`Self::span_ms`], but including the moments that two clusters have written. It does not need the claim.
+    pub(super) fn written_span_ms(&self) -> anyhow::Result<Option<(u64, u64)>> {
         let (backups, head) = (self.backups()?, self.head()?);
         let ends = backups.first().zip(backups.last());
-        let limit_ms = self.ended_ms()?.unwrap_or(u64::MAX);
-        let span = ends
-            .map(|(first, last)| (first.unix_ms, last.unix_ms.max(head.until_ms).min(limit_ms)));
-        Ok(span.filter(|(first_ms, _)| *first_ms <= limit_ms))
+        Ok(ends.map(|(first, last)| (first.unix_ms, last.unix_ms.max(head.until_ms))))
     }
 
     pub(super) fn put_entries(
@@ -265,7 +303,9 @@ impl<'r> Series<'r> {
 
     pub(super) fn put_cut(&self, cut: &Cut) -> anyhow::Result<()> {
         self.repository
-            .put_checked(&self.cut_path(cut.unix_ms), &cut.encode_to_vec())
+            .put(&self.cut_path(cut.unix_ms), &cut.encode_to_vec())?;
+        // Another node may save a cut of the same millisecond. Either one will do.
+        self.cut(cut.unix_ms).map(drop)
     }
 
     /// The first and the last index of the Root's object that reaches furthest. It may be ahead of the head.
@@ -416,7 +456,7 @@ impl<'r> Series<'r> {
 
     /// Deletes the whole series.
     pub(super) fn delete(&self) -> anyhow::Result<()> {
-        for folder in ["backups", "parts", "log", "cuts"] {
+        for folder in ["backups", "parts", "log", "cuts", "running"] {
             self.delete_in(folder, |_| true)?;
         }
         for region in self.numbers("regions")?.into_iter().map(RegionId) {

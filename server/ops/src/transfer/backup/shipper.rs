@@ -10,6 +10,7 @@
 //! | the node is removed | it helps after a second, because it may be the only one with the older entries, and is about to be stopped |
 //! | nothing is written | the head only records that time passes, and is written less often |
 //! | a copy of the cluster has written the series | the leader begins a new series: see [`super::claim`] |
+//! | the data directory was moved or copied | the node saves nothing. As the leader it waits for a follower that is in its place, or begins a new series |
 //! | the node stops | it saves what is left, because it may be the last one |
 //!
 //! In a sharded cluster "the leader" is the Root's. It saves the logs of all Regions and a cut through them. It reads the logs that it
@@ -48,7 +49,7 @@ const LAST_CUT_LIMIT: Duration = Duration::from_secs(2);
 /// The body of the thread. `is_vacant`: this node is an initial member, and had never taken part in a cluster when it started.
 pub(super) fn run(shared: &Shared, is_vacant: bool, stopped: &Receiver<()>) {
     let mut warned: Option<Instant> = None;
-    let (mut cutter, mut claimant) = (Cutter::default(), Claimant::default());
+    let (mut cutter, mut claimant) = (Cutter::default(), Claimant::new(shared));
     // Opened again after each failure: the credentials may be new.
     while let Err(error) = open(shared).and_then(|repository| {
         Shipper::new(shared, &repository, &mut cutter, &mut claimant, is_vacant).run(stopped)
@@ -202,7 +203,8 @@ impl<'a> Shipper<'a> {
             false => last_ms == 0 && is_curious,
         };
         let wants_cut = leads && self.cutter.is_due(interval) && place.is_uncut(shared);
-        if is_wanted || has_news || wants_cut || place.is_far_behind(shared) {
+        let is_unconfirmed = !self.claimant.origin.is_confirmed();
+        if is_wanted || has_news || wants_cut || is_unconfirmed || place.is_far_behind(shared) {
             return Ok(true);
         }
         if (waited >= interval || may_need_help(shared, last, self.role))
@@ -248,7 +250,16 @@ impl<'a> Shipper<'a> {
         let has_log = place.last.is_some() && self.claimant.has_followed
             || place.read_end(shared)?
             || place.last.is_some();
-        if place.last.is_some() {
+        if let Some(last) = place.last {
+            (self.claimant.origin).weigh(shared, last, Some(self.role.term));
+            if !self.claimant.origin.is_confirmed() {
+                if !shared.regions.root().is_alone() && self.role_since.elapsed() < HELP_LIMITS.0 {
+                    return Ok(None);
+                }
+                return self
+                    .begin(self.new_series(&place.series.name)?, Vec::new())
+                    .map(Some);
+            }
             // Another node may have saved entries that are still on their way here.
             for region in shared
                 .regions
@@ -267,7 +278,11 @@ impl<'a> Shipper<'a> {
                 };
             }
         }
-        if !has_log && place.head.index == 0 && place.series.backups()?.is_empty() {
+        if !has_log
+            && place.head.index == 0
+            && self.claimant.origin.is_confirmed()
+            && place.series.backups()?.is_empty()
+        {
             // An earlier attempt to begin it has failed.
             return self.begin(place.series, Vec::new()).map(Some);
         }
@@ -327,7 +342,14 @@ impl<'a> Shipper<'a> {
         Ok(all.into_iter().map(|series| series.name).collect())
     }
 
-    fn begin(&self, series: Series<'a>, found: Vec<String>) -> anyhow::Result<SeriesPosition<'a>> {
+    fn begin(
+        &mut self,
+        series: Series<'a>,
+        found: Vec<String>,
+    ) -> anyhow::Result<SeriesPosition<'a>> {
+        if !self.claimant.origin.is_confirmed() {
+            lineage::dispute_all(self.shared);
+        }
         let place = SeriesPosition::start(self.shared, series)?;
         propose_entry(self.shared)?;
         let own = vec![place.series.name.clone()];
@@ -341,6 +363,7 @@ impl<'a> Shipper<'a> {
         );
         place.series.put_lineage(&all)?;
         lineage::learn(self.shared, &all);
+        self.claimant.origin.confirm(self.shared);
         Ok(place)
     }
 
@@ -367,6 +390,8 @@ impl<'a> Shipper<'a> {
         let Some(last) = place.last else {
             return Ok(());
         };
+        let status = shared.regions.root().status();
+        (self.claimant.origin).weigh(shared, last, status.leader.map(|_| status.term));
         let state = shared.backups.state.lock().clone();
         let is_wanted = state.wanted_ms > state.saved_ms.max(place.head.until_ms);
         let is_stalled = !is_current && place.is_behind(shared)?;
@@ -544,7 +569,7 @@ impl<'a> Shipper<'a> {
         let is_own = lineage::known(self.shared).own.contains(&place.series.name);
         let mut state = self.shared.backups.state.lock();
         state.log_until_ms = place.stored.until_ms;
-        if is_own {
+        if is_own && self.claimant.origin.is_confirmed() {
             state.saved_ms = state.saved_ms.max(place.head.until_ms);
             if let Some(cut) = place
                 .head
@@ -568,6 +593,9 @@ fn access(
     role: ShipperRole,
     place: &SeriesPosition<'_>,
 ) -> anyhow::Result<Access> {
+    if !claimant.origin.is_confirmed() {
+        return Ok(Access::Denied);
+    }
     if !role.leads {
         return Claimant::as_follower(&place.series, role.term);
     }

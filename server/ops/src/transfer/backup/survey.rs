@@ -11,6 +11,7 @@ use node::services::Shared;
 use node::services::backups::{BackupState, BackupSurvey, Warning};
 use storage::proto::backup::Lineage;
 
+use super::repository::readable;
 use super::series::Series;
 use super::{describe, lineage, of_region, open, time};
 
@@ -57,11 +58,14 @@ impl Surveys {
 
 /// Makes a survey. Returns the series that this cluster has written before `current`.
 pub(super) fn check<'r>(shared: &Shared, current: &Series<'r>) -> anyhow::Result<Vec<Series<'r>>> {
-    let stored = current.lineage()?.unwrap_or_default();
+    // A damaged one is written again below.
+    let stored = readable(current.lineage())?.flatten().unwrap_or_default();
     lineage::learn(shared, &stored);
     let mut all = Series::all(current.repository)?;
     all.retain(|series| series.name != current.name);
-    let known = lineage::known(shared);
+    let known = lineage::with_adoptions(lineage::known(shared), current, &all);
+    lineage::learn(shared, &known);
+    lineage::record_adoptions(&known, &all)?;
     for series in &all {
         let is_unknown = !known.own.contains(&series.name) && !known.found.contains(&series.name);
         // What cannot be read proves nothing.
@@ -81,7 +85,7 @@ pub(super) fn check<'r>(shared: &Shared, current: &Series<'r>) -> anyhow::Result
         gaps: gaps.len(),
         other_series: others.len(),
         lost_cluster: most_likely_lost(&known, &others)?.map(|lost| of_lost_cluster(shared, lost)),
-        disputed: of_disputes(&known, &others),
+        disputed: of_disputes(&known, &others).or_else(|| of_copy(&known, &others, current)),
         last_gap: gaps.last().map(HistoryGap::warning),
     };
     let before = std::mem::replace(&mut shared.backups.state.lock().survey, survey.clone());
@@ -112,7 +116,24 @@ pub(super) fn note_damage(shared: &Shared, what: &str) {
 
 /// For `--backup list`: how `series` relates to the others, and whether its log is whole.
 pub(super) fn remarks<'r>(series: &Series<'r>, all: &[Series<'r>]) -> anyhow::Result<Vec<String>> {
-    let (lineage, mut remarks) = (series.lineage()?.unwrap_or_default(), Vec::new());
+    let mut remarks = Vec::new();
+    let lineage = readable(series.lineage())?.unwrap_or_else(|| {
+        remarks.push(
+            "its object `lineage` cannot be read, so a restore does not choose it among others"
+                .to_owned(),
+        );
+        None
+    });
+    let lineage = lineage::with_adoptions(lineage.unwrap_or_default(), series, all);
+    if let Some(earlier) = all
+        .iter()
+        .rfind(|it| lineage::is_disputed(&lineage, &it.name))
+    {
+        remarks.push(format!(
+            "its cluster may be a copy of the one that wrote {}",
+            earlier.name
+        ));
+    }
     if all.iter().any(|other| lineage.found.contains(&other.name)) {
         remarks.push("its cluster began empty, beside the backups of another one".to_owned());
     }
@@ -184,7 +205,7 @@ fn gaps<'r>(
         return Ok(gaps);
     }
     for series in earlier.chain([current]) {
-        let span = series.span_ms()?;
+        let span = series.span_ms().or_else(|_| series.written_span_ms())?;
         let start_ms = span.map(|(start_ms, _)| start_ms);
         if let Some(from_ms) = reached_ms
             && start_ms.map_or(series.name == current.name, |start_ms| start_ms > from_ms)
@@ -226,12 +247,32 @@ fn of_disputes(known: &Lineage, others: &[Series<'_>]) -> Option<Warning> {
         .rfind(|it| lineage::is_disputed(known, &it.name))?;
     Some(Warning {
         problem: format!(
-            "The series up to {} are not deleted, because a copy of this cluster, or its original, may still use them.",
+            "This cluster was moved or copied. The series up to {} are not deleted, and a restore must be told which series to use.",
             newest.name
         ),
         advice: "If a copy runs, give it a backup-url of its own. When only one cluster uses this backup-url, send \
             RAFT.BACKUP ADOPT to it."
             .to_owned(),
+        since_ms: None,
+    })
+}
+
+/// A warning for the original, whose copy has left `current` and writes beside it.
+fn of_copy(known: &Lineage, others: &[Series<'_>], current: &Series<'_>) -> Option<Warning> {
+    let has_left = |lineage: Lineage| lineage::is_disputed(&lineage, &current.name);
+    let copy = others.iter().rfind(|it| {
+        it.id() == current.id()
+            && !known.found.contains(&it.name)
+            && it
+                .lineage()
+                .is_ok_and(|lineage| lineage.is_some_and(has_left))
+    })?;
+    Some(Warning {
+        problem: format!(
+            "The series {} is from another cluster, which began as a copy of this one. A restore must be told which series to use.",
+            copy.name
+        ),
+        advice: "Give the copy a backup-url of its own, and delete that series.".to_owned(),
         since_ms: None,
     })
 }

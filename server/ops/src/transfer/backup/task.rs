@@ -78,8 +78,17 @@ impl BackupTask {
                 writeln!(out, "FAILED: the backup of {time} is missing in {series}")?;
                 is_whole = false;
             }
-            let Some((from_ms, until_ms)) = series.span_ms()? else {
+            if series.written_span_ms()?.is_none() {
                 continue;
+            }
+            let (from_ms, until_ms) = match series.span_ms() {
+                Ok(Some(span)) => span,
+                Ok(None) => continue,
+                Err(error) => {
+                    writeln!(out, "FAILED: {}: {error:#}", series.url(url))?;
+                    (is_any, is_whole) = (true, false);
+                    continue;
+                }
             };
             is_any = true;
             writeln!(out, "{}", series.url(url))?;

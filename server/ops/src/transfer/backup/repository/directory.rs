@@ -20,6 +20,9 @@ const PASSING: [ErrorKind; 5] = [
     ErrorKind::NotConnected,
 ];
 
+/// How often a folder that vanishes is created again. Then the write fails.
+const CREATE_ATTEMPTS: usize = 8;
+
 /// The storage of a repository in a directory.
 pub(super) struct DirectoryStorage {
     root: PathBuf,
@@ -46,8 +49,7 @@ impl Storage for DirectoryStorage {
         let file = self.path(name);
         let folder = file.parent().context("an object has no name")?;
         let unfinished = folder.join(format!("{UNFINISHED}{:x}", identity::random_u64()?));
-        let written = storage::dirs::make(folder).and_then(|()| {
-            let mut out = privacy::create_file(&unfinished)?;
+        let written = create_in(folder, &unfinished).and_then(|mut out| {
             out.write_all(object)?;
             out.sync_all()?;
             fs::rename(&unfinished, &file)?;
@@ -96,6 +98,18 @@ impl Storage for DirectoryStorage {
         }
         Ok(())
     }
+}
+
+/// Creates `file` and its folder. Another node may remove the folder for as long as it is empty.
+fn create_in(folder: &Path, file: &Path) -> io::Result<File> {
+    let create = || storage::dirs::make(folder).and_then(|()| privacy::create_file(file));
+    for _ in 1..CREATE_ATTEMPTS {
+        match create() {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            created => return created,
+        }
+    }
+    create()
 }
 
 fn is_no_file(error: &io::Error) -> bool {

@@ -14,7 +14,7 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce, U
 use ring::hkdf::{HKDF_SHA256, Salt};
 use ring::hmac;
 
-use super::DamageKind;
+use super::{DamageKind, MissingKey};
 
 /// The line for objects that are not encrypted.
 pub(super) const UNENCRYPTED: &str = "unencrypted";
@@ -24,7 +24,7 @@ const ID_BYTES: usize = 8;
 const SALT_BYTES: usize = 32;
 
 /// Tells a wrong key from damage. It gives nothing of the key away.
-pub(super) type KeyId = [u8; ID_BYTES];
+pub(in crate::transfer::backup) type KeyId = [u8; ID_BYTES];
 
 /// One key. It has no `Debug`, so no message can show it.
 pub(super) struct EncryptionKey {
@@ -82,8 +82,8 @@ impl EncryptionKeys {
             keys.peek().is_some(),
             "{name} is encrypted. Set backup-key-file"
         );
-        let key = keys.find(|key| key.id == *id).with_context(|| {
-            format!("{name} is encrypted with a key that backup-key-file lacks. Add that key as another line")
+        let key = keys.find(|key| key.id == *id).ok_or_else(|| {
+            MissingKey(format!("{name} is encrypted with a key that backup-key-file lacks. Add that key as another line"))
         })?;
         let header = Aad::from(&sealed[..sealed.len() - encrypted.len()]);
         let mut content = encrypted.to_vec();

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`Unavailable`] | the storage has failed for too long. Try later |
 //! | [`Damaged`] | this object is of no use, but others may be. [`DamageKind`], in the same error, tells why |
+//! | [`MissingKey`] | the key file has no line for this object |
 //! | any other | an operator has to change a setting, a permission or a key |
 //!
 //! | module | what it does |
@@ -31,6 +32,7 @@ use bytes::Bytes;
 
 use bucket::Bucket;
 use directory::DirectoryStorage;
+pub(super) use keys::KeyId;
 use object::Packer;
 use retry::RetryPolicy;
 
@@ -67,6 +69,11 @@ impl DamageKind {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Unavailable(String);
+
+/// An object was written with a key, or without one, and `backup-key-file` lacks that line.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct MissingKey(String);
 
 /// Keeps bytes under names. Each call is one attempt.
 trait Storage {
@@ -131,7 +138,12 @@ impl Repository {
     /// Writes an object, and reads it back.
     pub(super) fn put_checked(&self, name: &str, content: &[u8]) -> anyhow::Result<()> {
         let written = self.put_raw(name, content)?;
-        ensure!(self.get_raw(name)? == written, DamageKind::Corrupt.of(name));
+        let read = self.get_raw(name)?;
+        // Another node may have written the same content meanwhile, encrypted with another salt.
+        ensure!(
+            read == written || self.packer.unpack(name, &read)? == content,
+            DamageKind::Corrupt.of(name)
+        );
         Ok(())
     }
 
@@ -145,6 +157,19 @@ impl Repository {
     /// The content of an object.
     pub(super) fn get(&self, name: &str) -> anyhow::Result<Bytes> {
         self.packer.unpack(name, &self.get_raw(name)?)
+    }
+
+    /// Like [`Self::get`], but `None` if there is no such object. An object that cannot be read is an error.
+    pub(super) fn get_if_present(&self, name: &str) -> anyhow::Result<Option<Bytes>> {
+        match self.get(name) {
+            Err(error) if matches!(error.downcast_ref(), Some(DamageKind::Missing)) => Ok(None),
+            content => content.map(Some),
+        }
+    }
+
+    /// The key with which objects are written now.
+    pub(super) fn current_key(&self) -> anyhow::Result<Option<KeyId>> {
+        self.packer.current_key()
     }
 
     fn get_raw(&self, name: &str) -> anyhow::Result<Bytes> {

@@ -12,7 +12,7 @@ use node::health::findings::encryption::{self, ClearWriter};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::keys::{EncryptionKeys, KeyId, UNENCRYPTED};
-use super::{DamageKind, KEPT_BUFFER_BYTES};
+use super::{DamageKind, KEPT_BUFFER_BYTES, MissingKey};
 
 const MAGIC: &[u8] = b"TKVBACK";
 const CLEAR: u8 = 1;
@@ -46,6 +46,12 @@ impl Packer {
             clear_heads: RefCell::default(),
             buffer: RefCell::default(),
         })
+    }
+
+    pub(super) fn current_key(&self) -> anyhow::Result<Option<KeyId>> {
+        Ok(EncryptionKeys::read(&self.key_file)?
+            .first()
+            .map(|key| key.id))
     }
 
     pub(super) fn pack(&self, name: &str, content: &[u8]) -> anyhow::Result<Bytes> {
@@ -119,8 +125,10 @@ impl Packer {
     ) -> anyhow::Result<()> {
         ensure!(
             keys.has(None),
-            "{name} is not encrypted. Give every node backup-key-file. To read backups from before the key, add the line \
-             `{UNENCRYPTED}` to that file"
+            MissingKey(format!(
+                "{name} is not encrypted. Give every node backup-key-file. To read backups from before the key, add the line \
+                 `{UNENCRYPTED}` to that file"
+            ))
         );
         if keys.first().is_some() && name.ends_with("/head") {
             let before = self.clear_heads.borrow_mut().insert(name.to_owned(), hash);

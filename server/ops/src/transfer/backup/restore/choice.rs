@@ -9,7 +9,7 @@ use storage::proto::backup::{Cut, Lineage};
 
 use crate::transfer::backup::repository::Repository;
 use crate::transfer::backup::series::Series;
-use crate::transfer::backup::{layout, time};
+use crate::transfer::backup::{layout, lineage, time};
 
 /// An initial member of a restored cluster may start this long after the others, which have begun a series by then.
 const LATE_INITIAL_MEMBER_MS: u64 = 24 * 60 * 60 * 1000;
@@ -20,7 +20,8 @@ struct RestoreCandidate<'r> {
     moments_ms: RangeInclusive<u64>,
     /// The log indexes of its first and its last moment.
     indexes: RangeInclusive<u64>,
-    lineage: Option<Lineage>,
+    /// Why its claim cannot be read. That matters only if the series is chosen.
+    claim_error: Option<anyhow::Error>,
     /// The cuts of these two moments, if they have several Regions.
     cuts: (Option<Cut>, Option<Cut>),
 }
@@ -29,7 +30,11 @@ impl<'r> RestoreCandidate<'r> {
     fn of(series: Series<'r>) -> anyhow::Result<Option<Self>> {
         let backups = series.backups()?;
         let ends = backups.first().zip(backups.last());
-        let Some(((first, last), (from_ms, until_ms))) = ends.zip(series.span_ms()?) else {
+        let (span, claim_error) = match series.span_ms() {
+            Ok(span) => (span, None),
+            Err(error) => (series.written_span_ms()?, Some(error)),
+        };
+        let Some(((first, last), (from_ms, until_ms))) = ends.zip(span) else {
             return Ok(None);
         };
         let head = series.head()?;
@@ -45,15 +50,14 @@ impl<'r> RestoreCandidate<'r> {
             cuts: (first_cut, last_cut),
             moments_ms: from_ms..=until_ms,
             indexes: first.index..=last.index.max(end),
-            lineage: series.lineage()?,
+            claim_error,
             series,
         }))
     }
 
     /// Whether its cluster has taken over from that of `earlier`: it is the same one after a gap, or it was restored to the last moment.
-    fn follows(&self, earlier: &Self) -> bool {
-        let lineage = self.lineage.as_ref();
-        let began_empty = lineage.is_some_and(|it| it.found.contains(&earlier.series.name));
+    fn follows(&self, lineage: &Lineage, earlier: &Self) -> bool {
+        let began_empty = lineage.found.contains(&earlier.series.name);
         let cuts = self.cuts.0.as_ref().zip(earlier.cuts.1.as_ref());
         !began_empty
             && cuts.is_none_or(|(first, last)| layout::covers(first, last))
@@ -78,7 +82,8 @@ pub(super) fn choose<'r>(
     has_cofounders: bool,
 ) -> anyhow::Result<(Series<'r>, u64)> {
     let (mut candidates, mut lost) = (Vec::new(), None);
-    for series in Series::all(repository)? {
+    let all = Series::all(repository)?;
+    for series in &all {
         let head = series.head()?;
         match RestoreCandidate::of(series.clone())? {
             Some(candidate) => candidates.push(candidate),
@@ -101,6 +106,23 @@ pub(super) fn choose<'r>(
     let newest = newest.with_context(|| {
         format!("restore-time is outside the periods that the backups cover:{listed}")
     })?;
+    if let Some(error) = newest.claim_error {
+        return Err(error.context(newest.series.url(url)));
+    }
+    let lineage = match all.len() {
+        1 => None,
+        _ => newest.series.lineage().with_context(|| {
+            format!("cannot tell whether the series are from one cluster. Give one of them as the URL:{listed}\nThe cause")
+        })?,
+    };
+    let lineage = lineage::with_adoptions(lineage.unwrap_or_default(), &newest.series, &all);
+    ensure!(
+        !all.iter()
+            .any(|it| lineage::is_disputed(&lineage, &it.name)),
+        "there are several series, and {} may be from a copy of your cluster. Give one of them as the URL. If the cluster has only \
+         moved and still runs, you can send it RAFT.BACKUP ADOPT instead:{listed}",
+        newest.series.name
+    );
     if let Some((until_ms, lost)) = lost.filter(|_| moment_ms.is_none()) {
         ensure!(
             until_ms <= *newest.moments_ms.end(),
@@ -114,7 +136,9 @@ pub(super) fn choose<'r>(
         );
         // A cluster that was started on empty disks by mistake has the newest moment, but not the data.
         ensure!(
-            candidates.iter().all(|earlier| newest.follows(earlier)),
+            candidates
+                .iter()
+                .all(|earlier| newest.follows(&lineage, earlier)),
             "there are several series, and the newest may lack your data: its cluster began empty, began at an earlier moment, \
              or ran beside another one. Give one of them as the URL, or a restore-time that only one has:{listed}"
         );

@@ -22,6 +22,7 @@ mod whole;
 
 use std::fs::{self, File};
 use std::io;
+use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use base::process::folders::REGIONS;
@@ -58,7 +59,8 @@ fn initial_members(settings: &Settings) -> String {
 
 /// For an initial member whose configuration was corrected. Fails if it restored a different share than it should now have.
 pub fn check_share(settings: &Settings) -> anyhow::Result<()> {
-    let restored = fs::read_to_string(settings.dir.join(SHARE)).ok();
+    let path = settings.dir.join(SHARE);
+    let restored = if_found(fs::read_to_string(&path), &path)?;
     let Some(other) = restored.filter(|it| *it != initial_members(settings)) else {
         return Ok(());
     };
@@ -67,6 +69,14 @@ pub fn check_share(settings: &Settings) -> anyhow::Result<()> {
         settings.dir.display(),
         other.trim_end()
     )
+}
+
+/// `None` if `path` does not exist. Any other error says nothing about what it holds.
+fn if_found<T>(read: io::Result<T>, path: &Path) -> anyhow::Result<Option<T>> {
+    match read {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => (read.map(Some)).with_context(|| format!("cannot read {}", path.display())),
+    }
 }
 
 /// What the operator has asked for, as one line.
@@ -123,9 +133,15 @@ pub fn at_first_start(
 /// Whether this start has to restore. Settings that do not fit the data directory are an error.
 fn is_due(settings: &Settings) -> anyhow::Result<bool> {
     let (dir, url) = (&settings.dir, &settings.backup.restore);
-    let is_used = |name| fs::read_dir(dir.join(name)).is_ok_and(|mut files| files.next().is_some());
-    let has_data =
-        is_used(KV) || is_used("raft") || (is_used(REGIONS) && !dir.join(UNFINISHED).exists());
+    let is_used = |name| -> anyhow::Result<bool> {
+        let files = if_found(fs::read_dir(dir.join(name)), &dir.join(name))?;
+        Ok(files.is_some_and(|mut files| files.next().is_some()))
+    };
+    let has_data = || -> anyhow::Result<bool> {
+        Ok(is_used(KV)?
+            || is_used("raft")?
+            || (is_used(REGIONS)? && !dir.join(UNFINISHED).exists()))
+    };
     if url.is_empty() {
         ensure!(
             settings.backup.restore_time.is_empty(),
@@ -134,14 +150,14 @@ fn is_due(settings: &Settings) -> anyhow::Result<bool> {
         // An empty server would be mistaken for the restored one.
         let place = dir.join(UNFINISHED);
         ensure!(
-            has_data || !bookmark::is_in(&place),
+            !bookmark::is_in(&place) || has_data()?,
             "a restore into {} is not finished. Start with the same restore to resume, or delete {} to start without its data",
             dir.display(),
             place.display()
         );
         return Ok(false);
     }
-    if has_data {
+    if has_data()? {
         let done = fs::read_to_string(dir.join(MARK));
         ensure!(
             done.is_ok_and(|done| done == order(url, settings)),
