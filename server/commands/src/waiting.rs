@@ -187,11 +187,12 @@ impl Want {
         let Some(claim_ms) = claim_ms else {
             return Ok(Supply::For(news));
         };
-        let idle = stream.claimable(group, claim_ms, view.now_ms());
+        let level = view.dataset().level();
+        let idle = stream::delivery::due(stream, group, claim_ms, view.now_ms(), level);
         let count = news + idle.take(clients - news).count();
-        let next = || stream.claimable(group, 0, 0).next();
+        let next = || stream::delivery::due(stream, group, 0, 0, level).next();
         Ok(match (count == 0).then(next).flatten() {
-            Some((_, oldest)) => Supply::From(oldest.delivered_ms.saturating_add(claim_ms)),
+            Some(oldest) => Supply::From(oldest.delivered_ms.saturating_add(claim_ms)),
             None => Supply::For(count),
         })
     }

@@ -3,7 +3,7 @@
 use commands::table::data_commands;
 use commands::waiting::Want;
 use node::region::batch::needs_level;
-use storage::level::{EXACT_STREAMS, Level, REDIS_8, SAFEGUARDS};
+use storage::level::{DROPPED_CLAIMS, EXACT_STREAMS, Level, REDIS_8, SAFEGUARDS};
 
 use super::script_work::Replica;
 
@@ -204,4 +204,32 @@ fn an_entry_finds_the_keys_of_a_blocked_client_as_its_level_says() {
             .collect::<Vec<_>>()
     };
     assert_eq!((keys(SAFEGUARDS), keys(REDIS_8)), (vec![5, 6], vec![7]));
+}
+
+#[test]
+fn a_claim_drops_the_deleted_entries_that_it_passes_from_its_level_on() {
+    const FILL: &str = "for n = 1, 10005 do redis.call('XADD', 's', n, 'f', 'v') end \
+        redis.call('XGROUP', 'CREATE', 's', 'g', 0) redis.call('XREADGROUP', 'GROUP', 'g', 'a', 'STREAMS', 's', '>') \
+        redis.call('XDEL', 's', 10005) return redis.call('XTRIM', 's', 'MINID', 10003)";
+    // Returns the claimed id, and the number of pending entries.
+    const CLAIM: &str = "local read = redis.call('XREADGROUP', 'GROUP', 'g', 'b', 'COUNT', 1, 'CLAIM', 0, 'STREAMS', 's', '>') \
+        return read[1][2][1][1] .. ' ' .. redis.call('XPENDING', 's', 'g')[1]";
+    for (level, replies) in [
+        (
+            EXACT_STREAMS,
+            ["10003-0 10005", "10004-0 10005", "10003-0 10005"],
+        ),
+        (DROPPED_CLAIMS, ["10003-0 5", "10004-0 3", "10003-0 2"]),
+    ] {
+        for is_cold in [false, true] {
+            let replica = Replica::at(level);
+            assert_eq!(replica.apply(&["EVAL", FILL, "0"]), "10002");
+            for reply in replies {
+                if is_cold {
+                    replica.drop_all_from_memory();
+                }
+                assert_eq!(replica.apply(&["EVAL", CLAIM, "0"]), reply, "{is_cold}");
+            }
+        }
+    }
 }

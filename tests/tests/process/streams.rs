@@ -4,7 +4,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use resp::Frame;
-use tests::process::{Client, Cluster, until};
+use tests::process::{Client, Cluster, Server, until};
 
 /// The reply's texts and numbers, separated by spaces.
 fn say(client: &mut Client, command: &str) -> String {
@@ -182,5 +182,60 @@ fn a_wait_for_the_last_entry_returns_only_the_last_of_several() {
     }
     for waiting in waiting {
         assert_eq!(waiting.join().expect("no panic"), "s 3-0 f v");
+    }
+}
+
+/// Adds entries to a new stream, and leaves them pending in the group `g`.
+fn fill_pending(client: &mut Client, key: &str, entries: usize) {
+    let script = "for n = 1, ARGV[1] do redis.call('XADD', KEYS[1], n, 'f', 'v') end \
+        redis.call('XGROUP', 'CREATE', KEYS[1], 'g', 0) \
+        return #redis.call('XREADGROUP', 'GROUP', 'g', 'crashed', 'STREAMS', KEYS[1], '>')";
+    let reply = client.text(&["EVAL", script, "1", key, &entries.to_string()]);
+    assert_eq!(reply, "1");
+}
+
+fn until_pending(client: &mut Client, key: &str, count: usize) {
+    until("the pending entries", || {
+        let summary = say(client, &format!("XPENDING {key} g"));
+        summary.starts_with(&format!("{count} ")).then_some(())
+    });
+}
+
+#[test]
+fn a_blocked_claim_drops_trimmed_entries_and_keeps_waiting() {
+    let cluster = start();
+    let client = &mut cluster.nodes[0].client();
+    fill_pending(client, "s", 10_100);
+    say(client, "XGROUP CREATECONSUMER s g a");
+    say(client, "XTRIM s MAXLEN 0");
+    let waiting = wait(
+        &cluster,
+        1,
+        "XREADGROUP GROUP g a BLOCK 0 CLAIM 1 STREAMS s >",
+    );
+    until_pending(client, "s", 0);
+    say(client, "XADD s 20000 f v");
+    assert!(waiting.join().expect("no panic").starts_with("s 20000-0 "));
+}
+
+/// The long stream makes the command run speculatively.
+#[test]
+fn a_replica_drops_the_entries_that_a_claim_has_dropped() {
+    let [(source, _), (copy, _)] = [(); 2].map(|()| Server::start_temporary(&[]));
+    let (client, replica) = (&mut source.client(), &mut copy.client());
+    fill_pending(client, "short", 3);
+    fill_pending(client, "long", 30_000);
+    say(replica, &format!("REPLICAOF 127.0.0.1 {}", source.port()));
+    until_pending(replica, "long", 30_000);
+    for command in [
+        "XTRIM short MAXLEN 0",
+        "XDEL long 1 2",
+        "XREADGROUP GROUP g a CLAIM 0 STREAMS short long > >",
+    ] {
+        say(client, command);
+    }
+    for client in [client, replica] {
+        until_pending(client, "short", 0);
+        until_pending(client, "long", 29_998);
     }
 }

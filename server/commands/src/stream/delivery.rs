@@ -1,9 +1,10 @@
 //! Delivers the entries of one stream to a consumer, for XREADGROUP.
 
-use keyspace::types::stream::{Entry, Stream, StreamId};
+use keyspace::dataset::GroupNeed;
+use keyspace::types::stream::{Entry, Group, Pending, Stream, StreamId, StreamRef};
 use keyspace::types::{Edit, Limits};
 use resp::{Mark, Writer};
-use storage::level::{Level, REDIS_8};
+use storage::level::{DROPPED_CLAIMS, Level, REDIS_8};
 
 use super::super::error::{CommandError, CommandResult};
 
@@ -41,6 +42,29 @@ impl GroupRead {
     }
 }
 
+/// The idle pending entries that CLAIM takes or drops, oldest first.
+pub(crate) fn due<'a>(
+    stream: StreamRef<'a>,
+    group: &'a Group,
+    min_idle_ms: u64,
+    now_ms: u64,
+    level: Level,
+) -> impl Iterator<Item = &'a Pending> {
+    let idle = group.idle(min_idle_ms, now_ms);
+    idle.filter(move |(id, _)| level >= DROPPED_CLAIMS || stream.entry(*id).is_some())
+        .map(|(_, pending)| pending)
+}
+
+/// The outcome of a [`Delivery`].
+#[derive(Default)]
+pub(super) struct Delivered {
+    /// The memory used. `None` if there was nothing to reply.
+    pub(super) bytes: Option<usize>,
+    pub(super) is_new_consumer: bool,
+    /// The deleted entries that are no longer pending.
+    pub(super) dropped: Vec<StreamId>,
+}
+
 /// One delivery of entries to a consumer.
 pub(super) struct Delivery<'a> {
     pub(super) key: &'a [u8],
@@ -57,7 +81,6 @@ pub(super) struct Delivery<'a> {
 }
 
 impl Delivery<'_> {
-    /// Returns the memory used (`None` if there was nothing to reply), and whether the consumer is new.
     pub(super) fn run(
         &self,
         wanted: GroupRead,
@@ -65,17 +88,34 @@ impl Delivery<'_> {
         edit: &mut Edit<'_>,
         meter: &mut ReplyMeter,
         out: &mut Writer<'_>,
-    ) -> (Option<usize>, bool) {
+    ) -> Delivered {
         let now_ms = self.now_ms;
-        let is_new = stream.see_consumer(self.group, self.consumer, now_ms, false, edit);
-        let answered = match wanted {
-            GroupRead::New => self.new_entries(stream, edit, meter, out),
+        let is_new_consumer = stream.see_consumer(self.group, self.consumer, now_ms, false, edit);
+        let mut dropped = Vec::new();
+        let bytes = match wanted {
+            GroupRead::New => self.new_entries(stream, &mut dropped, edit, meter, out),
             GroupRead::Pending(after) => {
                 write_key(self.key, out);
                 Some(self.pending_entries(after, stream, edit, meter, out))
             }
         };
-        (answered, is_new)
+        // This comes last: the part of a cold group is chosen by its number of pending entries before the delivery.
+        for &id in &dropped {
+            stream.remove_pending(self.group, id, edit);
+        }
+        Delivered {
+            bytes,
+            is_new_consumer,
+            dropped,
+        }
+    }
+
+    /// Deleted entries are dropped if they are among this many oldest pending entries. Later commands drop the rest.
+    fn most_checked(&self) -> usize {
+        match self.level >= DROPPED_CLAIMS {
+            true => GroupNeed::OLDEST_HELD.min(self.limits.most_deliveries()),
+            false => 0,
+        }
     }
 
     /// The memory of `count` entries whose reply began at `start`.
@@ -88,20 +128,28 @@ impl Delivery<'_> {
         count > 0 && self.bytes_of(count, start, out) >= self.room_bytes
     }
 
-    /// Delivers the claimable entries, and then the entries after the group's last delivered one.
+    /// Delivers the claimable entries, and then the entries after the group's last delivered one. Adds the deleted entries that it passes
+    /// to `deleted`.
     fn new_entries(
         &self,
         stream: &mut Stream,
+        deleted: &mut Vec<StreamId>,
         edit: &mut Edit<'_>,
         meter: &mut ReplyMeter,
         out: &mut Writer<'_>,
     ) -> Option<usize> {
         let view = stream.as_ref();
         let group = view.group(self.group)?;
-        let claimable = self
-            .claim_ms
-            .map(|ms| view.claimable(group, ms, self.now_ms));
-        let mut claimable = claimable.into_iter().flatten().take(self.count).peekable();
+        let idle = self.claim_ms.map(|ms| group.idle(ms, self.now_ms));
+        let idle = idle.into_iter().flatten().enumerate();
+        let claimable = idle.filter_map(|(nth, (id, pending))| {
+            let entry = view.entry(id);
+            if entry.is_none() && nth < self.most_checked() {
+                deleted.push(id);
+            }
+            Some((entry?, pending))
+        });
+        let mut claimable = claimable.take(self.count).peekable();
         let first = group.last_id.next();
         let first = first.filter(|first| view.last_entry_id() >= Some(*first));
         if first.is_none() && claimable.peek().is_none() {
@@ -109,14 +157,16 @@ impl Delivery<'_> {
         }
         write_key(self.key, out);
         let (start, mut claimed, mut new) = (out.mark(), Vec::new(), Vec::new());
-        for (entry, pending) in claimable {
-            if self.is_full(claimed.len(), start, out) || !meter.admits_entry(out) {
-                break;
-            }
+        // A full delivery must not look for another entry: the part of a cold stream may end here.
+        while !self.is_full(claimed.len(), start, out)
+            && let Some((entry, pending)) = claimable.next()
+            && meter.admits_entry(out)
+        {
             claimed.push((entry.id, one_more(pending.count, self.level)));
             let idle_ms = elapsed_ms(self.now_ms, pending.delivered_ms);
             self.write(entry, idle_ms, pending.count, out);
         }
+        drop(claimable);
         let entries = first.map(|first| view.entries(first..=StreamId::MAX));
         for entry in entries
             .into_iter()

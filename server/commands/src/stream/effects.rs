@@ -210,6 +210,10 @@ pub(super) fn delivered(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effe
     if let Ok(request) = Request::parse(&mut Args::new(write.args), true)
         && (request.claim_ms.is_some() || request.cap.is_set())
     {
+        let (group, _) = request.group.unwrap_or_default();
+        for (key, ids) in std::mem::take(&mut txn.trimmed().dropped_claims) {
+            with_ids(&[b"XACK", &key, group], &ids, txn, effects);
+        }
         return delivered_by_reply(&request, write, txn, effects);
     }
     let (mut kept, mut rest) = (Vec::new(), write.args);

@@ -5,7 +5,7 @@ mod cap;
 mod claim;
 mod costs;
 mod delete;
-mod delivery;
+pub(crate) mod delivery;
 mod docs;
 mod effects;
 mod group;

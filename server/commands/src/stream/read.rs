@@ -15,7 +15,7 @@ use super::super::traits::NewerForm;
 use super::super::waiting::{self, Blocking, Ready, Want};
 use super::super::work::{self, EDITED_FROM_ONE_IN};
 use super::cap::ReplyCap;
-use super::delivery::{Delivery, GroupRead};
+use super::delivery::{self, Delivery, GroupRead};
 use super::{limits, look, needs, parse, stream, write_entry};
 use crate::budget::Budget;
 
@@ -220,7 +220,8 @@ fn has_entries(ctx: &ReadContext<'_>, _: Keys, args: &[&[u8]]) -> storage::Resul
     Ok(Ready::Nothing)
 }
 
-/// A missing consumer counts as ready, so that it is created at once. So does a missing group, which is an error at any time.
+/// A missing consumer counts as ready, so that it is created at once. So do a deleted entry that CLAIM drops, and a missing group, which
+/// is an error at any time.
 fn has_news(ctx: &ReadContext<'_>, _: Keys, args: &[&[u8]]) -> storage::Result<Ready> {
     let request = Request::parse(&mut Args::new(args), true);
     let Ok(Request {
@@ -247,10 +248,9 @@ fn has_news(ctx: &ReadContext<'_>, _: Keys, args: &[&[u8]]) -> storage::Result<R
                 && group.consumers.contains_key(consumer)
                 && stream.last_entry_id() <= Some(group.last_id)
                 && claim_ms.is_none_or(|ms| {
-                    stream
-                        .claimable(group, ms, ctx.view.now_ms())
-                        .next()
-                        .is_none()
+                    let (now_ms, level) = (ctx.view.now_ms(), ctx.view.dataset().level());
+                    let mut due = delivery::due(stream, group, ms, now_ms, level);
+                    due.next().is_none()
                 })
         });
         if !waits {
@@ -378,16 +378,21 @@ pub(super) fn xreadgroup(
             room_bytes: ctx.txn.room_bytes(),
             now_ms: ctx.txn.delivery_ms(),
         };
-        let (answered, is_new) = ctx.txn.edit_groups(key, |stream, edit| {
+        let delivered = ctx.txn.edit_groups(key, |stream, edit| {
             delivery.run(wanted, stream, edit, &mut meter, out)
         })?;
-        if is_new {
+        if delivered.is_new_consumer {
             ctx.txn.notify("xgroup-createconsumer", key);
         }
-        streams += usize::from(answered.is_some());
+        streams += usize::from(delivered.bytes.is_some());
         // A refusal would leave a consumer stuck behind its backlog. So the delivery stopped at the limit instead.
-        ctx.txn
-            .reserve(answered.unwrap_or(0).min(delivery.room_bytes));
+        let dropped_bytes = delivery.limits.delivery_bytes(delivered.dropped.len(), 0);
+        let bytes = delivered.bytes.unwrap_or(0) + dropped_bytes;
+        ctx.txn.reserve(bytes.min(delivery.room_bytes));
+        if !delivered.dropped.is_empty() {
+            let dropped_claims = &mut ctx.txn.trimmed().dropped_claims;
+            dropped_claims.push(((*key).into(), delivered.dropped));
+        }
     }
     finish(start, streams, out);
     Ok(())

@@ -18,6 +18,7 @@ use crate::dataset::checkpoint::copies::PendingCopy;
 use crate::dataset::memory::entry::{Entry, Flat};
 use crate::dataset::txn::Txn;
 use crate::dataset::watch::{self, Watch};
+use crate::types::stream::Trimmed;
 use crate::types::{Encoding, Kind, Limits};
 
 /// The key that a command changes.
@@ -113,8 +114,9 @@ impl Speculation {
         let reply = execute(&mut txn)?;
         let (limits, level, next_seed) = (*txn.limits(), txn.level(), *txn.seed_mut());
         let reserved_bytes = txn.reserved_bytes();
+        let trimmed = std::mem::take(txn.trimmed());
         drop(txn);
-        let Some(outcome) = reply.and_then(|reply| self.outcome(reply)) else {
+        let Some(outcome) = reply.and_then(|reply| self.outcome(reply, trimmed)) else {
             return Ok(None);
         };
         Ok(Some(self.speculative_results.add(SpeculativeResult {
@@ -129,7 +131,7 @@ impl Speculation {
         })))
     }
 
-    fn outcome(&mut self, reply: Bytes) -> Option<SpeculativeEffect> {
+    fn outcome(&mut self, reply: Bytes, trimmed: Trimmed) -> Option<SpeculativeEffect> {
         let scratch = &mut self.read_snapshot.dataset;
         let at = scratch.hasher.position(&self.target);
         let changes = scratch.watches.recent.only_of(self.db, at)?;
@@ -159,6 +161,7 @@ impl Speculation {
             changes,
             is_new: !new.is_empty(),
             events,
+            trimmed,
             reply,
         })
     }

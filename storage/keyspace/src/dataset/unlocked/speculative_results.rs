@@ -18,6 +18,7 @@ use crate::dataset::memory::entry::Entry;
 use crate::dataset::txn::Txn;
 use crate::dataset::watch::{Happened, Watch};
 use crate::types::Limits;
+use crate::types::stream::Trimmed;
 
 /// A speculative result, and the inputs that it depends on. Its creator holds it, and withdraws it by dropping it.
 pub struct SpeculativeResult {
@@ -46,6 +47,8 @@ pub struct SpeculativeEffect {
     pub(crate) is_new: bool,
     /// All events except `new`.
     pub(crate) events: Vec<&'static str>,
+    /// See [`Trimmed::dropped_claims`].
+    pub(crate) trimmed: Trimmed,
     pub(crate) reply: Bytes,
 }
 
@@ -156,6 +159,7 @@ impl SpeculativeEffect {
                 txn.notify(kind, key);
             }
         }
+        (txn.trimmed().dropped_claims).extend(self.trimmed.dropped_claims);
         Ok(self.reply)
     }
 }

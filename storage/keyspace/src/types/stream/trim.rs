@@ -19,7 +19,7 @@ pub enum References {
     Acked,
 }
 
-/// What [`Stream::trim_referenced`] has removed.
+/// What [`Stream::trim_referenced`] has removed, or a claim after a trim.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trimmed {
     /// The number of entries.
@@ -28,6 +28,8 @@ pub struct Trimmed {
     pub were_pending: Vec<StreamId>,
     /// The removed entries that came after one that stays.
     pub out_of_order: Vec<StreamId>,
+    /// By key, the ids of deleted entries that XREADGROUP with CLAIM has dropped from the pending entries.
+    pub dropped_claims: Vec<(Box<[u8]>, Vec<StreamId>)>,
 }
 
 impl Stream {

@@ -95,7 +95,8 @@ pub enum GroupNeed {
 }
 
 impl GroupNeed {
-    /// For [`Self::Claimable`], a part also holds the idle entries that no longer exist, among this many oldest ones.
+    /// For [`Self::Claimable`], a part also holds the idle entries that no longer exist, among this many oldest ones. XREADGROUP
+    /// drops those, so changing the figure needs a new level.
     pub const OLDEST_HELD: usize = 10_000;
 }
 
