@@ -1,6 +1,8 @@
 //! JSON documents at each level, and what they cost a script.
 
-use storage::level::{EXACT_JSON, MODULES, OBSERVERS, REDIS_8_10, SAFEGUARDS, SEARCH_PAGES};
+use storage::level::{
+    EXACT_JSON, MODULES, OBSERVERS, REDIS_8_10, SAFEGUARDS, SEARCH_PAGES, UNAMBIGUOUS_TILDE,
+};
 
 use super::script_work::Replica;
 
@@ -90,6 +92,47 @@ fn expressions_wait_for_their_level() {
                     "{row}: {reply}"
                 );
             }
+        }
+    }
+}
+
+#[test]
+fn a_path_has_the_meaning_of_redis_or_fails_if_it_also_names_a_member() {
+    // A document, a command, the older reply, and the end of the newer one.
+    let table = r#"
+        {"a":{"b":1}} | GET k $.a~ | ["b"] | ["b"]
+        {"a":{"b":1},"a~":2} | GET k $.a~ | [2] | write $["a~"]
+        {"a":{"b":1},"a~":2} | GET k $["a~"] | [2] | [2]
+        {"a":{"b":1},"a~":2} | GET k ["a~"] | 2 | 2
+        {"a":{"b":1},"a~":2} | GET k .a~ | 2 | write ["a~"]
+        {"x":{"a~":2}} | GET k $..a~ | [2] | write $..["a~"]
+        {"x~":{"a":{"b":1}}} | GET k $["x~"].a~ | ["b"] | ["b"]
+        {"$~":1} | GET k $~ | 1 | write ["$~"]
+        {"a~b":1} | GET k $.a~b | [1] | [1]
+        {"a~":2,"b":1} | DEL k $.a~ | 1 | JSON.RESP. For the member, write $["a~"]
+        {} | SET k $.a~ 1 | OK | JSON.RESP. For the member, write $["a~"]
+        {"a~":"x"} | STRLEN k .a~ | 1 | write ["a~"]
+        [{"a":{"b":1}},2] | DEL k $[?(@.a~)] | 0 | 1
+        [{"a~":1},2] | DEL k $[?(@.a~)] | 1 | write $[?(@["a~"])]
+        [{"a~":1},2] | DEL k $[?(@["a~"])] | 1 | 1
+        {"a":1} | GET k -$.a | [-1] | [-1]
+        {"a":1,"-$":{"a":2}} | GET k -$.a | 2 | write ["-$"].a"#;
+    const SCRIPT: &str = "local reply = redis.pcall(unpack(ARGV)) return type(reply) == 'table' and reply.err or reply";
+    let replicas = [REDIS_8_10, UNAMBIGUOUS_TILDE].map(Replica::at);
+    for row in table.trim().lines() {
+        let cells = Vec::from_iter(row.trim().split(" | "));
+        let command = format!("JSON.{}", cells[1]);
+        for prefix in [&[][..], &["EVAL", SCRIPT, "0"]] {
+            let [older, newer] = replicas.each_ref().map(|replica| {
+                replica.apply(&["JSON.SET", "k", "$", cells[0]]);
+                replica.apply(&[prefix, &Vec::from_iter(command.split(' '))].concat())
+            });
+            assert_eq!(older, cells[2], "{row}");
+            let is_error = cells[3].contains("write") && newer.starts_with("ERR");
+            assert!(
+                newer == cells[3] || is_error && newer.ends_with(cells[3]),
+                "{row}: {newer}"
+            );
         }
     }
 }

@@ -68,7 +68,11 @@ fn answer(
     let rules = Rules::of_read(ctx);
     let Some(object) = ctx.view.lookup(key)? else {
         let [newer, legacy] = lacks.key;
-        let is_projection = || matches!(Query::parse(path, &rules), Ok(Query::Projection(_)));
+        let is_projection = || match Query::parse(path, &rules) {
+            Ok(Query::Projection(_)) => true,
+            Ok(Query::Either(..)) => rules.is_unambiguous,
+            _ => false,
+        };
         return match path::is_legacy(path, &rules) {
             true if question.checks_legacy_first && is_projection() => Err(NOT_A_PATH),
             true => refuse(legacy, out),

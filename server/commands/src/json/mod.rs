@@ -274,6 +274,11 @@ pub(crate) fn check_path(ctx: &WriteContext<'_, '_>, path: &[u8]) -> CommandResu
     path::Path::parse(path, &Rules::of_search(ctx.txn.level())).map(drop)
 }
 
+/// Whether the text is a path or a projection. If so, an error of [`for_each_match`] is due to the document.
+pub(crate) fn is_query(level: Level, text: &[u8]) -> bool {
+    path::Query::parse(text, &Rules::of_search(level)).is_ok()
+}
+
 /// Calls `visit` with each match of a path, for a search index. Returns the fuel used, or `None` if `max_steps` were too few.
 ///
 /// As in Redis, a projection has no matches.
@@ -291,9 +296,9 @@ pub(crate) fn for_each_match<'d>(
         rules.meter.max_steps = max_steps;
     }
     rules.meter.allow_for(root);
-    let path = match path::Path::parse(path, &rules) {
-        Err(error) if error.to_string() == path::NOT_A_PATH.to_string() => return Ok(Some(0)),
-        parsed => parsed?,
+    let query = path::Query::parse(path, &rules)?;
+    let Some(path) = query.path() else {
+        return Ok(Some(0));
     };
     match path.select(root, &rules, &mut |found, _| visit(found)) {
         Ok(steps) => Ok(Some(rules.meter.steps().max(steps as usize))),

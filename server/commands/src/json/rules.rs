@@ -6,7 +6,7 @@
 
 use keyspace::dataset::View;
 use keyspace::types::json::{ALTERED, JsonValue, Precision};
-use storage::level::{BOUNDED_COMMANDS, EXACT_JSON, Level, NEWEST, REDIS_8_10};
+use storage::level::{BOUNDED_COMMANDS, EXACT_JSON, Level, NEWEST, REDIS_8_10, UNAMBIGUOUS_TILDE};
 use storage::proto::store::JsonModule;
 
 use super::meter::Meter;
@@ -39,6 +39,8 @@ pub struct Rules {
     pub(super) is_exact: bool,
     /// Paths have the grammar and the results of Redis 8.10. False below [`REDIS_8_10`], and for the writes of other modules.
     pub(super) has_expressions: bool,
+    /// A path that has another meaning without expressions gets that of Redis 8.10. False below [`UNAMBIGUOUS_TILDE`].
+    pub(super) is_unambiguous: bool,
     /// Another server has accepted the command.
     pub(super) is_copied: bool,
     /// That server's module, if it is known.
@@ -58,6 +60,7 @@ impl Rules {
         Self {
             is_exact,
             has_expressions: level >= REDIS_8_10,
+            is_unambiguous: level >= UNAMBIGUOUS_TILDE,
             is_copied: false,
             module: None,
             meter,
@@ -87,6 +90,8 @@ impl Rules {
         Self {
             is_exact: level >= EXACT_JSON,
             has_expressions: level >= REDIS_8_10 && module.is_none_or(is_new),
+            // A primary has accepted the write, so it has meant a member.
+            is_unambiguous: level >= UNAMBIGUOUS_TILDE && !ctx.txn.suspends_expiry(),
             is_copied: ctx.txn.suspends_expiry(),
             module,
             meter: Meter::new(Budget::of_txn(ctx.txn), level >= BOUNDED_COMMANDS),

@@ -14,6 +14,7 @@
 //! | module | what it holds |
 //! |---|---|
 //! | `parse`, `expression` | the grammar of steps; of filters and terms |
+//! | `ambiguity` | texts that have another meaning without expressions |
 //! | `select`, `ways`, `query` | following a path; the places of its matches; projections |
 //! | `filter`, `pattern` | conditions; regular expressions |
 //! | `operand`, `function`, `arithmetic` | the results of terms; functions; calculations |
@@ -22,6 +23,7 @@
 //! All replicas must select the same values and refuse the same paths. So work is counted, not timed, and the grammar and the limits here
 //! change only with a [level](storage::level).
 
+mod ambiguity;
 mod arithmetic;
 mod expression;
 mod filter;
@@ -42,6 +44,7 @@ use std::rc::Rc;
 use keyspace::types::json::JsonValue;
 use smallvec::SmallVec;
 
+use self::ambiguity::AmbiguousName;
 use self::function::Function;
 pub(super) use self::operand::Item;
 pub(super) use self::parse::{NOT_A_PATH, is_legacy};
@@ -65,10 +68,18 @@ enum Step<'a> {
     Names(Vec<Cow<'a, [u8]>>),
     Index(i64),
     Indexes(Vec<i64>),
-    Slice { start: i64, end: i64, stride: usize },
+    Slice {
+        start: i64,
+        end: i64,
+        stride: usize,
+    },
     All,
     Descendants,
     Filter(Box<Filter<'a>>),
+    /// Selects nothing, and fails if the member exists.
+    Ambiguous(Box<AmbiguousName<'a>>),
+    /// Follows the path's older meaning, only to meet its [`Step::Ambiguous`]. Then stays at the value.
+    Check(Box<[Step<'a>]>),
 }
 
 /// A condition on a value.

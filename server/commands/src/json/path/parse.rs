@@ -2,13 +2,14 @@
 //!
 //! The grammar with expressions is that of Redis 8.10. It rejects a few older paths, such as `$.a~b` and `$[?(@size>1)]`. These keep their
 //! meaning, because the older grammar gets each text that the newer one rejects. A few texts, such as `$.a~`, are valid in both grammars
-//! and differ in meaning. Programs for earlier releases rely on the older meaning, so it takes precedence.
+//! and differ in meaning: see [`super::ambiguity`]. Below [`UNAMBIGUOUS_TILDE`](storage::level::UNAMBIGUOUS_TILDE),
+//! the older meaning takes precedence.
 
 use std::borrow::Cow;
 
 use keyspace::types::json::Number;
 
-use super::{Path, Projection, Query, Step, Steps, Term};
+use super::{AmbiguousName, Path, Projection, Query, Step, Steps, Term};
 use crate::error::{CommandError, CommandResult};
 use crate::json::rules::Rules;
 
@@ -32,6 +33,10 @@ pub(super) struct Grammar {
     pub(super) has_expressions: bool,
     /// Redis 8.10 has executed the command. It reads a string after `=~` like any other, so a backslash for the pattern must be doubled.
     pub(super) is_of_redis_8_10: bool,
+    /// See [`Rules::is_unambiguous`].
+    is_unambiguous: bool,
+    /// Names that the newer grammar reads differently become [`Step::Ambiguous`].
+    marks_ambiguous_names: bool,
     max_parts: usize,
 }
 
@@ -40,6 +45,8 @@ impl Grammar {
         Self {
             has_expressions: rules.has_expressions,
             is_of_redis_8_10: rules.is_redis_8_10(),
+            is_unambiguous: rules.is_unambiguous,
+            marks_ambiguous_names: false,
             max_parts: match rules.meter.is_on {
                 true => MAX_PARTS,
                 false => usize::MAX,
@@ -55,15 +62,24 @@ impl Grammar {
         }
     }
 
-    /// Gives precedence to the path that `text` is in the older grammar, if it is one.
+    /// Adds the path that `text` is in the older grammar, if it is one.
     #[cold]
     fn with_older_meaning<'a>(self, query: Query<'a>, text: &'a [u8]) -> Query<'a> {
         if self.is_of_redis_8_10 {
             return query;
         }
-        match (self.older().read(text), query) {
+        let older = Self {
+            marks_ambiguous_names: self.is_unambiguous,
+            ..self.older()
+        };
+        match (older.read(text), query) {
             (Ok(Query::Path(path)), Query::Projection(projection)) => {
                 Query::Either(path, projection)
+            }
+            (Ok(Query::Path(older)), Query::Path(mut path)) if self.is_unambiguous => {
+                let check = Step::Check(older.steps.into_boxed_slice());
+                path.steps.insert(0, check);
+                Query::Path(path)
             }
             (Ok(older), _) => older,
             (Err(_), query) => query,
@@ -77,7 +93,7 @@ impl Grammar {
         let mut parser = Parser {
             rest: text,
             grammar: self,
-            len: text.len(),
+            text,
             nesting: 0,
             parts: 0,
             has_tilde_operator: false,
@@ -117,6 +133,12 @@ impl<'a> Path<'a> {
         let (Query::Path(path) | Query::Either(path, _)) = Query::parse(text, rules)? else {
             return Err(NOT_A_PATH);
         };
+        if rules.is_unambiguous {
+            path.steps.iter().try_for_each(|step| match step {
+                Step::Ambiguous(name) => Err(name.refused()),
+                _ => Ok(()),
+            })?;
+        }
         if rules.module.is_some() {
             path.check_foreign(text, rules)?;
         }
@@ -193,8 +215,8 @@ pub(super) fn unescaped(text: &[u8]) -> Cow<'_, [u8]> {
 pub(super) struct Parser<'a> {
     pub(super) rest: &'a [u8],
     pub(super) grammar: Grammar,
-    /// The length of the whole text.
-    len: usize,
+    /// The whole text.
+    text: &'a [u8],
     nesting: usize,
     parts: usize,
     /// `~` has been read as an operator, where the older grammar may read a part of a name.
@@ -204,10 +226,14 @@ pub(super) struct Parser<'a> {
 impl<'a> Parser<'a> {
     #[cold]
     pub(super) fn expected(&self, what: &str) -> CommandError {
-        let position = self.len - self.rest.len();
+        let position = self.position();
         CommandError::reply(format!(
             "ERR invalid JSON path: expected {what} at position {position}"
         ))
+    }
+
+    fn position(&self) -> usize {
+        self.text.len() - self.rest.len()
     }
 
     /// The first byte of the next token.
@@ -295,8 +321,20 @@ impl<'a> Parser<'a> {
         let is_in_name = |byte: &&u8| is_in_name(**byte, self.grammar.has_expressions);
         match self.rest.iter().take_while(is_in_name).count() {
             0 => Err(self.expected("a name, '*' or '['")),
-            len => Ok(Step::Name(Cow::Borrowed(self.take_bytes(len)))),
+            len => Ok(self.unquoted_name(len)),
         }
+    }
+
+    #[inline]
+    fn unquoted_name(&mut self, len: usize) -> Step<'a> {
+        let (text, start, name) = (self.text, self.position(), self.take_bytes(len));
+        if self.grammar.marks_ambiguous_names
+            && (name.contains(&b'~') || start == 0 && opens_expression(text))
+        {
+            let range = start..start + len;
+            return Step::Ambiguous(Box::new(AmbiguousName { text, range }));
+        }
+        Step::Name(Cow::Borrowed(name))
     }
 
     fn in_brackets(&mut self) -> CommandResult<Step<'a>> {

@@ -15,7 +15,8 @@ pub enum Query<'a> {
     Path(Path<'a>),
     /// Computes values.
     Projection(Projection<'a>),
-    /// A text such as `$.name~`. It is the path if that has a match, and otherwise the projection.
+    /// A text such as `$.name~`. It is the path if that has a match, and otherwise the projection. From
+    /// [`UNAMBIGUOUS_TILDE`](storage::level::UNAMBIGUOUS_TILDE) on, the path fails instead of matching.
     Either(Path<'a>, Projection<'a>),
 }
 

@@ -194,6 +194,15 @@ impl<'d, 'r> Walk<'d, 'r> {
                 self.children(value, steps, visit)
             }
             Step::Filter(filter) => self.filtered(value, filter, rest, visit),
+            Step::Ambiguous(ambiguous) => {
+                self.pay(value.search_steps() + ambiguous.name().len() / BYTES_PER_STEP)?;
+                let member = value.member(ambiguous.name());
+                member.map_or(Ok(()), |_| Err(ambiguous.found()))
+            }
+            Step::Check(older) => {
+                self.follow(value, older, &mut |_, _| Ok(()))?;
+                self.follow(value, rest, visit)
+            }
         }
     }
 

@@ -77,7 +77,7 @@ proptest! {
     fn any_bytes_are_a_path_or_an_error(bytes in vec(any::<u8>(), 0..12)) {
         if let Err(error) = parse(&bytes) {
             let error = error.to_string();
-            assert!(error.starts_with("ERR invalid JSON path") || error == NOT_A_PATH.to_string());
+            assert!(error.starts_with("ERR invalid JSON path") || error.starts_with(&NOT_A_PATH.to_string()));
         }
     }
 
