@@ -5,6 +5,9 @@ use std::fmt::Display;
 /// The most bytes of a client's text that an error quotes.
 const SHOWN_BYTES: usize = 100;
 
+/// The code of an error that is due to one of TinyKV's own limits.
+pub(crate) const LIMIT_OVER: &str = "SEARCH_LIMIT_OVER";
+
 /// An error of this crate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -26,6 +29,9 @@ pub enum Error {
         "SEARCH_VALUE_NOT_FOUND Could not find the value for a parameter name, consider using EXISTS if applicable for {0}"
     )]
     MissingValue(String),
+    /// The text of an error reply for a valid path whose values cannot be read from a document.
+    #[error("{0}")]
+    Unreadable(String),
     /// The [`Source`](crate::Source) has ended the search, and knows why.
     #[error("the search was interrupted")]
     Interrupted,
@@ -61,7 +67,15 @@ impl Error {
 
     /// A request that exceeds a limit.
     pub(crate) fn limit(reason: impl Display) -> Self {
-        Self::Reply(format!("SEARCH_LIMIT_OVER {reason}"))
+        Self::coded(LIMIT_OVER, reason)
+    }
+
+    /// Why a document is not indexed. The text begins with [`LIMIT_OVER`] unless the document is malformed.
+    pub(crate) fn into_reason(self) -> String {
+        match self {
+            Self::Unreadable(text) => Self::limit(text.trim_start_matches("ERR ")).to_string(),
+            other => other.to_string(),
+        }
     }
 
     pub(crate) fn too_much_memory() -> Self {

@@ -55,7 +55,7 @@ pub use request::{Columns, Cursor, Request, Stage, Verb};
 pub use schema::{Field, FieldKind, Graph, KeyType, Metric, Schema, VectorSpec, VectorType};
 pub use settings::Settings;
 pub use shape::CoordinateSystem;
-pub use source::{Content, Document, Form, MAX_VALUES, Source, SynonymGroup, Words, Work};
+pub use source::{Content, Document, Form, Source, SynonymGroup, Words, Work};
 pub use summary::{FieldSummary, Summary};
 pub use text::lower_case;
 pub use value::{Value, number_text};

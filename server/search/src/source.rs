@@ -10,9 +10,6 @@ use bytes::Bytes;
 use crate::error::{Error, Result};
 use crate::value::Value;
 
-/// The most values of one field of a JSON document, elements of arrays included. A document with more is not indexed.
-pub const MAX_VALUES: usize = 1 << 20;
-
 /// Work is reported in amounts of at least this many nanoseconds.
 const REPORTED_NS: u64 = 50_000;
 /// The most work between two reports that a query and one value may cause.

@@ -15,7 +15,6 @@ fn a_malformed_field_keeps_its_key_out_until_it_is_fixed() {
         ("NUMERIC", Item::String("1".into())),
         ("NUMERIC", Item::Array(vec![Item::Array(Vec::new())])),
         ("TEXT", Item::Bool(true)),
-        ("TEXT", Item::Bytes(vec![b' '; (4 << 20) + 1])),
         ("TAG", Item::Number(1.0)),
         ("GEO", bytes("181,0")),
         ("GEO", bytes("0,86")),
@@ -78,7 +77,8 @@ fn keys_are_due_after_their_latest_time() {
     ] {
         index.put(key.as_bytes(), &doc, Some(at_ms));
     }
-    index.put_failure(b"bad", "unreadable".into(), Some(20));
+    let malformed = Doc(vec![("t", Item::Bool(true))]);
+    assert_eq!(index.put(b"bad", &malformed, Some(20)), None);
     index.put(b"kept", &doc, None);
     index.remove(b"gone");
     assert_eq!(index.due(10).count(), 0);

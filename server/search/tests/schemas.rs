@@ -35,13 +35,14 @@ fn a_filter_follows_the_changes_of_a_document() {
 }
 
 #[test]
-fn a_key_for_which_the_filter_fails_counts_as_malformed() {
+fn a_key_for_which_the_filter_takes_too_long_exceeds_a_limit() {
     let mut store = Store::new(&format!(
         "FILTER {}1 SCHEMA n NUMERIC",
         "!contains(lower(@t),'x')&&".repeat(100)
     ));
     store.put("short", Doc::hash(&[("t", "a")]));
-    store.put("long", Doc::hash(&[("t", &"a".repeat(1 << 20))]));
+    let long = Doc::hash(&[("t", &"a".repeat(1 << 20))]);
+    assert!(store.index.put(b"long", &long, None).is_some());
     let summary = store.index.summary();
     assert_eq!((summary.documents, summary.failures), (1, 1));
     assert!(
@@ -212,7 +213,10 @@ fn growth_bounds_what_a_document_adds() {
             "t",
             &String::from_iter((0..count).map(|it| format!("a{it}ing "))),
         )]);
-        let (mut store, bound) = (Store::new(definition), schema(definition).growth(&doc));
+        let (mut store, bound) = (
+            Store::new(definition),
+            schema(definition).growth(&doc, usize::MAX).unwrap(),
+        );
         let before = store.index.bytes();
         store.put("k", doc);
         let added = store.index.bytes() - before;
@@ -225,13 +229,14 @@ fn growth_bounds_what_a_document_adds() {
 
 #[test]
 fn a_value_counts_once_for_each_field_that_names_it() {
-    let mut store = Store::new(&format!(
-        "SCHEMA {}",
-        String::from_iter((0..1000).map(|it| format!("t AS f{it} TAG ")))
-    ));
-    store.put("k", Doc::hash(&[("t", &"x".repeat(1 << 20))]));
-    assert_eq!(store.index.summary().failures, 1);
-    assert!(store.index.bytes() < 1 << 20);
+    let fields = String::from_iter((0..1000).map(|it| format!("t AS f{it} TAG ")));
+    let schema = schema(&format!("SCHEMA {fields}"));
+    // White space has no tags, but takes work.
+    for byte in ["x", " "] {
+        let doc = Doc::hash(&[("t", &byte.repeat(1 << 18))]);
+        let bytes = schema.growth(&doc, 2 << 20).unwrap();
+        assert!((2 << 20..3 << 20).contains(&bytes), "{bytes}");
+    }
 }
 
 #[test]

@@ -223,15 +223,17 @@ fn a_large_shape_is_not_measured_again_while_it_stays_the_same() {
     };
     let mut store = store_of("FLAT", &[]);
     store.put("key", doc(9, "1"));
-    assert_eq!(store.index.growth(b"key", &doc(9, "2")), 0);
-    assert!(store.index.growth(b"key", &doc(8, "1")) > 2000 * 16);
-    assert!(store.index.growth(b"new", &doc(9, "1")) > 2000 * 16);
+    let growth = |key, doc| store.index.growth(key, &doc, usize::MAX).unwrap();
+    assert_eq!(growth(b"key", doc(9, "2")), 0);
+    assert!(growth(b"key", doc(8, "1")) > 2000 * 16);
+    assert!(growth(b"new", doc(9, "1")) > 2000 * 16);
 }
 
 #[test]
 fn the_points_of_all_fields_count_before_a_key_is_indexed() {
     let fields = Vec::from_iter((0..400).map(|it| format!("s AS s{it} GEOSHAPE")));
-    let mut store = Store::new(&format!("SCHEMA {}", fields.join(" ")));
-    store.put("key", Doc::hash(&[("s", "POLYGON((0 9, 50 20, 20 50))")]));
-    assert!(store.index.summary().failure.contains("too large to index"));
+    let store = Store::new(&format!("SCHEMA {}", fields.join(" ")));
+    let doc = Doc::hash(&[("s", "POLYGON((0 9, 50 20, 20 50))")]);
+    let growth = store.index.growth(b"key", &doc, usize::MAX);
+    assert!(growth.unwrap_err().contains("too large to index"));
 }

@@ -10,6 +10,9 @@
 //! | the keys of slots that have left | a move |
 //! | a *backfill*, which scans slots | FT.CREATE, FT.ALTER, a start, a snapshot, a move, too many dirty keys, or a lack of memory |
 //!
+//! A key that cannot be indexed, for lack of memory or because of another limit of TinyKV, stops the backfill of its slot. So searches fail
+//! instead of leaving it out.
+//!
 //! The contents have a [lock of their own](super::access).
 
 use std::sync::Arc;
@@ -17,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
-use keyspace::dataset::{SearchIndex, View, first_cursor, slot_of_cursor};
+use keyspace::dataset::{Dataset, NodeLimits, SearchIndex, View, first_cursor, slot_of_cursor};
 use keyspace::types::Kind;
 use parking_lot::Mutex;
 use search::{Document, Index, KeyType, Request, Schema};
@@ -39,6 +42,10 @@ const READ_FROM_DISK: usize = 100;
 /// Indexing takes another unit for this many bytes of a value.
 const BYTES_OF_UNIT: u64 = 50;
 
+/// The reason for a key above [`growth::most_of_document`].
+const TOO_LARGE_TO_INDEX: &str =
+    "Indexing it needs more memory than command-max-memory allows. Raise that limit";
+
 /// The keys that a backfill lists at a time.
 const SCAN_STEP: usize = 16;
 
@@ -51,12 +58,20 @@ pub enum Lag {
     Changes(usize),
     /// Slots are still to be scanned.
     Backfill,
-    /// The same, but the indexes of the node may not grow.
+    /// The same, but the indexes of the node may not grow, or a key exceeds a limit.
     NoRoom,
     /// It has work that no overlay can do, and a long search has its contents.
     Blocked,
     /// Keys have changed, and other searches have its overlay. That ends soon.
     Busy,
+}
+
+/// Why a key cannot be indexed now.
+pub(super) enum Unindexable {
+    /// The indexes have no room for this estimate.
+    NoRoom(usize),
+    /// It exceeds another limit. That is the same as long as the key and these limits are.
+    BeyondLimits(String, NodeLimits),
 }
 
 /// What a replica derives from a definition.
@@ -88,8 +103,8 @@ pub struct Contents {
     pub(super) overlays: Mutex<Overlays>,
     /// If FT.ALTER is the only reason for the backfill, the fields before this one are complete.
     first_new_field: Option<usize>,
-    /// The estimate of the document for which the backfill has found no room.
-    wanted_bytes: usize,
+    /// The key at which the backfill has stopped.
+    stopped_at: Option<(Box<[u8]>, Unindexable)>,
     /// The Region's slots when it last looked.
     owned: Slots,
     /// Those of them that the backfill has not finished.
@@ -126,7 +141,7 @@ impl Contents {
             schema: Arc::clone(schema),
             overlays: Mutex::default(),
             first_new_field: None,
-            wanted_bytes: 0,
+            stopped_at: None,
             owned: Slots::default(),
             unscanned: Slots::default(),
             cursor: 0,
@@ -163,10 +178,28 @@ impl Contents {
             || request.zip(self.complete_fields()).is_some_and(has_enough)
         {
             Lag::None
-        } else if growth::fits(view.dataset(), self.wanted_bytes) {
+        } else if self.may_scan(view.dataset()) {
             Lag::Backfill
         } else {
             Lag::NoRoom
+        }
+    }
+
+    fn may_scan(&self, dataset: &Dataset) -> bool {
+        match &self.stopped_at {
+            None => growth::fits(dataset, 0),
+            Some((_, Unindexable::NoRoom(bytes))) => growth::fits(dataset, *bytes),
+            Some((_, Unindexable::BeyondLimits(_, limits))) => {
+                limits != dataset.limits() && growth::fits(dataset, 0)
+            }
+        }
+    }
+
+    /// The key that keeps the index incomplete although there is room, and the reason.
+    pub fn key_beyond_limits(&self) -> Option<(&[u8], &str)> {
+        match self.stopped_at.as_ref()? {
+            (key, Unindexable::BeyondLimits(reason, _)) => Some((key, reason)),
+            (_, Unindexable::NoRoom(_)) => None,
         }
     }
 
@@ -260,7 +293,7 @@ impl Contents {
         }
         self.first_new_field
             .take_if(|_| !owned.without(&self.owned).is_empty());
-        self.wanted_bytes = 0;
+        self.stopped_at = None;
         let scanned = self.owned.without(&self.unscanned);
         (self.unscanned, self.cursor) = (owned.without(&scanned), 0);
         self.owned.clone_from(owned);
@@ -278,12 +311,16 @@ impl Contents {
                 READ_FROM_DISK
             };
         work += SCANNED * keys.len();
-        self.wanted_bytes = 0;
+        self.stopped_at = None;
         for found in keys.iter().filter(|it| stored.covers(&it.key)) {
             match put(&mut self.index, &self.schema, &view, &found.key)? {
                 Ok(spent) => work += spent,
-                Err(bytes) => {
-                    self.wanted_bytes = bytes;
+                Err(why) => {
+                    if matches!(why, Unindexable::BeyondLimits(..)) {
+                        // The key may have lost its old fields too.
+                        self.first_new_field = None;
+                    }
+                    self.stopped_at = Some((found.key[..].into(), why));
                     return Ok(work);
                 }
             }
@@ -302,28 +339,28 @@ impl Contents {
         Ok(work)
     }
 
-    /// Makes the index agree with a key. Without room, a new backfill of its slot has to do that. Returns the work.
+    /// Makes the index agree with a key. If it cannot be indexed, a new backfill of its slot has to do that. Returns the work.
     fn refresh(&mut self, stored: &SearchIndex, view: &View<'_>, key: &[u8]) -> Result<usize> {
-        let outcome = put(&mut self.index, &self.schema, view, key)?;
-        if outcome.is_err() {
+        self.stopped_at.take_if(|(stopped, _)| **stopped == *key);
+        let work = put(&mut self.index, &self.schema, view, key)?.unwrap_or_else(|why| {
             self.index.remove(key);
             self.unscanned.insert(SlotRange::of(slot_of(key)));
             (self.cursor, self.first_new_field) = (0, None);
-        }
-        // This may be the key that was too large.
-        self.wanted_bytes = 0;
+            self.stopped_at = Some((key.into(), why));
+            INDEXED
+        });
         stored.set_bytes(self.index.bytes() as u64);
-        Ok(outcome.unwrap_or(INDEXED))
+        Ok(work)
     }
 }
 
-/// Puts a key into an index as it is now, or removes it. Returns the work, or else the bytes for which there is no room.
+/// Puts a key into an index as it is now, or removes it. Returns the work, or else why it cannot be indexed.
 pub(super) fn put(
     index: &mut Index,
     schema: &Schema,
     view: &View<'_>,
     key: &[u8],
-) -> Result<std::result::Result<usize, usize>> {
+) -> Result<std::result::Result<usize, Unindexable>> {
     let dataset = view.dataset();
     let mut view = dataset.view(view.db(), view.now_ms()).inspecting();
     view.limit_loads();
@@ -348,23 +385,32 @@ pub(super) fn put(
     let document = object
         .as_ref()
         .and_then(|it| KeyDocument::of(&view, it, schema.key_type));
-    let bytes = key.len() + document.as_ref().map_or(0, |it| index.growth(key, it));
+    let beyond_limits = |reason: &str| {
+        let reason = reason.trim_start_matches("SEARCH_LIMIT_OVER ").to_owned();
+        Ok(Err(Unindexable::BeyondLimits(reason, *dataset.limits())))
+    };
+    let Some(document) = document else {
+        return beyond_limits(TOO_LARGE_TO_LOAD);
+    };
+    let most_bytes = growth::most_of_document(dataset);
+    let bytes = match index.growth(key, &document, most_bytes) {
+        Ok(bytes) if bytes <= most_bytes => key.len() + bytes,
+        Ok(_) => return beyond_limits(TOO_LARGE_TO_INDEX),
+        Err(reason) => return beyond_limits(&reason),
+    };
     if !growth::fits(dataset, bytes) {
-        return Ok(Err(bytes));
+        return Ok(Err(Unindexable::NoRoom(bytes)));
     }
-    match document {
-        Some(document) => {
-            let expiries = head
-                .expire_at_ms()
-                .into_iter()
-                .chain(document.next_field_expiry_ms(schema));
-            let began = Instant::now();
-            index.put(key, &document, expiries.min());
-            index.note_time(began.elapsed());
-            work += document.work().map_or(0, |it| it.spent_ns() / 1000) as usize;
-        }
-        None => index.put_failure(key, TOO_LARGE_TO_LOAD.to_owned(), head.expire_at_ms()),
+    let expiries = head
+        .expire_at_ms()
+        .into_iter()
+        .chain(document.next_field_expiry_ms(schema));
+    let began = Instant::now();
+    if let Some(reason) = index.put(key, &document, expiries.min()) {
+        return beyond_limits(&reason);
     }
+    index.note_time(began.elapsed());
+    work += document.work().map_or(0, |it| it.spent_ns() / 1000) as usize;
     // Several fields may name one value.
     let read = object
         .map_or(0, |it| it.element_bytes())

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use keyspace::dataset::{Object, View};
 use keyspace::types::json::{Json, Printer, Shape, Style};
 use keyspace::types::{HashRef, Item};
-use search::{Content, Document, Error, Form, KeyType, MAX_VALUES, Result, Schema, Value, Work};
+use search::{Content, Document, Error, Form, KeyType, Result, Schema, Value, Work};
+use storage::level::UNAMBIGUOUS_TILDE;
 
 use crate::budget::Budget;
 use crate::error::{CommandError, CommandResult};
@@ -18,6 +19,11 @@ const BYTE_NS: u64 = 5;
 const MAX_EXPANDED_DEPTH: usize = 64;
 /// The memory of an expanded value, besides its name and text.
 const EXPANDED_BYTES: usize = 100;
+
+/// The memory of a value that a path has matched, or of an element of such a value.
+const MATCH_BYTES: usize = 64;
+/// A path may have this many values whatever `command-max-memory` is.
+const LEAST_VALUES: usize = 1 << 20;
 
 /// The value of a key that has the type of an index.
 pub(super) struct KeyDocument<'d> {
@@ -86,26 +92,44 @@ impl<'d> KeyDocument<'d> {
             .map(Value::Text)
     }
 
+    /// The most values of one path, elements of arrays included.
+    fn most_values(&self) -> usize {
+        LEAST_VALUES.max(Budget::of(self.view).bytes() / MATCH_BYTES)
+    }
+
+    /// Takes one of the values that are `left`.
+    fn count(&self, left: &mut usize) -> CommandResult {
+        let exceeded = || Budget::of(self.view).exceeded();
+        *left = left.checked_sub(1).ok_or_else(exceeded)?;
+        Ok(())
+    }
+
     fn matches(&self, root: Json<'d>, path: &[u8]) -> Result<Vec<Json<'d>>> {
         self.work.spend(VALUE_NS + BYTE_NS * path.len() as u64)?;
-        let (mut found, mut left) = (Vec::new(), MAX_VALUES);
+        let (mut found, mut left) = (Vec::new(), self.most_values());
         let max_steps = usize::try_from(self.work.left_ns() / STEP_NS).unwrap_or(usize::MAX);
-        let add = |it| count(&mut left).map(|()| found.push(it));
+        let add = |it| self.count(&mut left).map(|()| found.push(it));
         let level = self.view.dataset().level();
-        let steps = json::for_each_match(level, root, path, max_steps, add).map_err(of_command)?;
+        let steps = json::for_each_match(level, root, path, max_steps, add);
+        let steps = steps.map_err(|error| match json::is_query(level, path) {
+            true => of_command(error),
+            false => Error::Reply(error.to_string()),
+        })?;
         self.work
             .spend(steps.map_or(u64::MAX, |it| it as u64 * STEP_NS))?;
+        // Redis's search takes `$name` for `$.name`. For the JSON commands it is the member `$name`.
+        let is_unambiguous = level >= UNAMBIGUOUS_TILDE;
         match path {
-            // Redis's search takes `$name` for `$.name`. For the JSON commands it is the member `$name`.
-            [b'$', name @ ..] if found.is_empty() && !matches!(name, [] | [b'.' | b'[', ..]) => {
-                self.matches(root, &[b"$.", name].concat())
-            }
+            [b'$'] | [b'$', b'.' | b'[', ..] => Ok(found),
+            [b'$', b'~', ..] if is_unambiguous => Ok(found),
+            [b'$', name @ ..] if found.is_empty() => self.matches(root, &[b"$.", name].concat()),
+            [b'$', name @ ..] if is_unambiguous => Err(ambiguous(name)),
             _ => Ok(found),
         }
     }
 
     fn content(&self, value: Json<'d>, left: &mut usize) -> Result<Content<'d>> {
-        count(left).map_err(of_command)?;
+        self.count(left).map_err(of_command)?;
         Ok(match value.shape() {
             Shape::Null => Content::Null,
             Shape::Boolean(it) => Content::Bool(it),
@@ -211,15 +235,16 @@ impl<'d> KeyDocument<'d> {
 }
 
 fn of_command(error: CommandError) -> Error {
-    Error::Reply(error.to_string())
+    Error::Unreadable(error.to_string())
 }
 
-/// Takes one of the values that are `left`.
-fn count(left: &mut usize) -> CommandResult {
-    *left = left.checked_sub(1).ok_or_else(|| {
-        CommandError::reply(format!("ERR a path has more than {MAX_VALUES} values"))
-    })?;
-    Ok(())
+/// The error for the path that is `$` and then `rest`, in a document that has a member with that `$`.
+fn ambiguous(rest: &[u8]) -> Error {
+    let rest = String::from_utf8_lossy(rest);
+    let (name, steps) = rest.split_at(rest.find(['.', '[']).unwrap_or(rest.len()));
+    Error::Unreadable(format!(
+        "ERR ambiguous JSON path: it means $.{rest}, but also names a member. For the member, write $[\"${name}\"]{steps}"
+    ))
 }
 
 impl Document for KeyDocument<'_> {
@@ -232,7 +257,7 @@ impl Document for KeyDocument<'_> {
                 },
             ))),
             Stored::Json(root) => {
-                let mut left = MAX_VALUES;
+                let mut left = self.most_values();
                 self.matches(root, path)?
                     .into_iter()
                     .map(|it| self.content(it, &mut left))

@@ -32,6 +32,11 @@ fn allowance(dataset: &Dataset) -> usize {
     ALWAYS_FITS.max((limit / 4 * 3).saturating_sub(bytes) as usize)
 }
 
+/// The largest estimate of one document. It is indexed in one step under the Region's lock, so the limit of one command applies.
+pub(super) fn most_of_document(dataset: &Dataset) -> usize {
+    ALWAYS_FITS.max(dataset.limits().command_max_bytes)
+}
+
 /// Whether the indexes may take a document with this estimate.
 pub(super) fn fits(dataset: &Dataset, bytes: usize) -> bool {
     dataset.index_room() != IndexRoom::None && (bytes <= ALWAYS_FITS || bytes <= allowance(dataset))
@@ -66,10 +71,11 @@ pub fn at_most<'k>(
 /// That may take long, so it holds the lock for one index at most.
 pub fn is_too_large(lock: &RwLock<Dataset>, db: DbIndex, args: &[&[u8]]) -> bool {
     let dataset = lock.read();
-    let mut left = allowance(&dataset).min(dataset.limits().command_max_bytes.max(ALWAYS_FITS));
+    let mut left = allowance(&dataset).min(most_of_document(&dataset));
     drop(dataset);
     any_document(lock, db, args, &mut |index, key, document| {
-        left = left.saturating_sub(key.len() + contents::of(index).schema.growth(document));
+        let bytes = contents::of(index).schema.growth(document, left);
+        left = bytes.map_or(0, |it| left.saturating_sub(key.len() + it));
         left == 0
     })
 }
@@ -79,6 +85,7 @@ pub fn is_too_large(lock: &RwLock<Dataset>, db: DbIndex, args: &[&[u8]]) -> bool
 /// Estimates are too high to refuse a transaction by their sum. So this builds temporary indexes, of at most that size. For many commands
 /// it tries a sample first, which usually shows that there is ample room.
 pub fn exceed(lock: &RwLock<Dataset>, commands: &[(DbIndex, &[&[u8]])], free_bytes: usize) -> bool {
+    let largest = most_of_document(&lock.read()).min(ALWAYS_FITS.max(free_bytes));
     let exceeds = |step: usize, most_bytes: usize| {
         let (mut built, mut bytes) = (HashMap::new(), 0_usize);
         commands.iter().step_by(step).any(|&(db, args)| {
@@ -87,6 +94,12 @@ pub fn exceed(lock: &RwLock<Dataset>, commands: &[(DbIndex, &[&[u8]])], free_byt
                 let index = built
                     .entry((db.get(), stored.name.clone()))
                     .or_insert_with(new);
+                if !index
+                    .growth(key, document, largest)
+                    .is_ok_and(|it| it <= largest)
+                {
+                    return true;
+                }
                 let before = index.bytes();
                 index.put(key, document, None);
                 bytes = (bytes + index.bytes()).saturating_sub(before);

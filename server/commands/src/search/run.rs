@@ -28,6 +28,9 @@ const QUICK_MICROS: usize = 1000;
 /// A search that cannot be deferred goes on with a backfill for this long. Then it is an error.
 const BACKFILL_MICROS: usize = 200_000;
 
+/// The most bytes of a key that an error quotes.
+const SHOWN_KEY_BYTES: usize = 1024;
+
 /// A parsed command that reads an index.
 pub struct Command<'a> {
     /// Which command it is.
@@ -87,9 +90,19 @@ impl<'a> Command<'a> {
     pub fn not_ready(
         code: &str,
         lag: Lag,
-        unscanned_slots: usize,
+        contents: &Contents,
+        stored: &SearchIndex,
         view: &View<'_>,
     ) -> CommandError {
+        if let Some((key, reason)) = contents.key_beyond_limits().filter(|_| lag == Lag::NoRoom) {
+            return CommandError::quoting([
+                b"SEARCH_LIMIT_OVER The index is not complete until the key '",
+                &key[..key.len().min(SHOWN_KEY_BYTES)],
+                b"' is changed, deleted or can be indexed: ",
+                reason.as_bytes(),
+            ]);
+        }
+        let unscanned_slots = contents.unscanned_slots(stored, view);
         let slots = view.dataset().shard().slots().len().max(1);
         CommandError::reply(match lag {
             Lag::NoRoom => "OOM The index is not complete, because search indexes take too much of 'maxmemory'. Raise it, delete keys, or drop an index".to_owned(),
@@ -329,7 +342,8 @@ fn catch_up<'c>(
                 return Err(Command::not_ready(
                     "ERR",
                     lag,
-                    access.contents().unscanned_slots(stored, view),
+                    access.contents(),
+                    stored,
                     view,
                 ));
             }

@@ -200,12 +200,15 @@ impl<'s> Search<'s> {
             let may_answer = lag == Lag::None
                 || (self.command.accepts(lag)
                     && (lag == Lag::NoRoom || self.began.elapsed() > INFO_BACKFILL_TIME));
-            let is_hopeless = lag == Lag::NoRoom && !dataset.limit(Resource::Indexes).has_victims();
+            let is_hopeless = lag == Lag::NoRoom
+                && (access.contents().key_beyond_limits().is_some()
+                    || !dataset.limit(Resource::Indexes).has_victims());
             if !may_answer && (is_hopeless || self.check_time().is_err()) {
                 return Err(Command::not_ready(
                     "TRYAGAIN",
                     lag,
-                    access.contents().unscanned_slots(&self.index, &view),
+                    access.contents(),
+                    &self.index,
                     &view,
                 )
                 .into());

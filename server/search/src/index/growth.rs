@@ -1,22 +1,14 @@
-//! What a document adds to an index. It is indexed in one step, so this is measured first, and has limits.
+//! What a document adds to an index. It is indexed in one step, so this is measured first.
 
 use hashbrown::HashSet;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::Index;
 use super::values::{self, Parsed, Values};
+use super::{Index, length_of_word};
+use crate::error::LIMIT_OVER;
 use crate::schema::{Field, FieldKind, Schema};
 use crate::shape::MAX_POINTS;
 use crate::source::{Content, Document};
-
-/// The most different words, tags, numbers and points of a document.
-const MAX_ENTRIES: usize = 1 << 17;
-/// The most words and tags of a document, with repetitions.
-const MAX_TERMS: usize = 1 << 22;
-/// The most bytes of its values. A value counts once for each field that names it.
-const MAX_SIZE: usize = 32 << 20;
-/// The fields of a document cannot exceed these limits with at most this [`size`].
-pub(super) const SAFE_SIZE: usize = MAX_ENTRIES;
 
 /// The most memory of an entry besides its text. A vector counts as entries of this size.
 const ENTRY_BYTES: usize = 220;
@@ -26,8 +18,8 @@ const ROUGH_SIZE: usize = 16 << 10;
 /// A byte of a shape counts this often, because four bytes may spell an edge of 64 points.
 const WEIGHT_OF_SHAPE: usize = 32;
 
-/// What the contents of a field count towards [`SAFE_SIZE`].
-pub(super) fn size(field: &Field, contents: &[Content<'_>]) -> usize {
+/// What the contents of a field count towards [`ROUGH_SIZE`].
+fn size(field: &Field, contents: &[Content<'_>]) -> usize {
     match field.kind {
         FieldKind::Shape(_) => WEIGHT_OF_SHAPE * bytes_of(contents),
         _ => bytes_of(contents),
@@ -45,24 +37,27 @@ fn bytes_of(contents: &[Content<'_>]) -> usize {
 
 #[derive(Default)]
 struct Counts {
+    /// The different words, tags, numbers and points.
     entries: usize,
+    /// The words and tags, with repetitions.
     terms: usize,
+    /// The bytes of the values. A value counts once for each field that names it.
     size: usize,
     points_of_shapes: usize,
     /// The bytes of the different words and tags, and of the shapes.
     bytes: usize,
+    /// At least the document's length.
+    length: u64,
 }
 
 impl Counts {
-    fn are_allowed(&self) -> bool {
-        self.entries <= MAX_ENTRIES
-            && self.terms <= MAX_TERMS
-            && self.size <= MAX_SIZE
-            && self.points_of_shapes <= MAX_POINTS
+    /// The memory. It is at least the size, so that a limit on it also bounds the work for texts with few words.
+    fn growth(&self) -> usize {
+        (ENTRY_BYTES * self.entries + 4 * self.terms + self.bytes).max(self.size)
     }
 
-    /// Adds a field, or as much of it as exceeds a limit. False if it is malformed, which ends the indexing too.
-    fn add(&mut self, field: &Field, contents: &[Content<'_>]) -> bool {
+    /// Adds a field, or enough of it to exceed `most_bytes`.
+    fn add(&mut self, field: &Field, contents: &[Content<'_>], most_bytes: usize) -> Parsed<()> {
         self.size += bytes_of(contents);
         let mut different = HashSet::new();
         let mut count = |term: &[u8]| {
@@ -71,7 +66,8 @@ impl Counts {
                 self.bytes += term.len();
             }
             self.terms += 1;
-            self.are_allowed()
+            self.length += u64::from(length_of_word(field));
+            self.growth() <= most_bytes
         };
         match (Values::of(field, contents), field.kind) {
             (Ok(Values::Texts(texts)), FieldKind::Tag { .. }) => drop(
@@ -93,9 +89,9 @@ impl Counts {
             (Ok(Values::Vectors(vectors)), _) => {
                 self.entries += vectors.len() * (1 + vector_bytes(field) / ENTRY_BYTES)
             }
-            (Err(_), _) => return false,
+            (Err(reason), _) => return Err(reason),
         }
-        true
+        Ok(())
     }
 }
 
@@ -108,8 +104,13 @@ fn vector_bytes(field: &Field) -> usize {
 }
 
 impl Index {
-    /// [`Schema::growth`] for a key. A large one is not measured again if its indexed fields are unchanged.
-    pub fn growth(&self, key: &[u8], document: &dyn Document) -> usize {
+    /// [`Schema::growth`] for a key. A large one is not measured if its indexed fields are unchanged, or if it does not pass FILTER.
+    pub fn growth(
+        &self,
+        key: &[u8],
+        document: &dyn Document,
+        most_bytes: usize,
+    ) -> Result<usize, String> {
         let is_unchanged = |id| {
             (0..).zip(&self.schema.fields).all(|(number, field)| {
                 let stored = self.docs[id].stored(number).map(|it| it.digest);
@@ -118,8 +119,9 @@ impl Index {
                     .is_ok_and(|it| values::digest(&it) == stored)
             })
         };
-        self.schema
-            .growth_unless(document, || self.id(key).is_some_and(is_unchanged))
+        self.schema.growth_unless(document, most_bytes, || {
+            self.schema.admits(key, document) == Ok(false) || self.id(key).is_some_and(is_unchanged)
+        })
     }
 }
 
@@ -127,53 +129,61 @@ impl Schema {
     /// The most that one byte of one field's text adds to [`Self::growth`].
     pub const MOST_GROWTH_OF_BYTE: usize = ENTRY_BYTES / 2 + 4;
 
-    /// At least the memory that putting a document adds to an index.
-    pub fn growth(&self, document: &dyn Document) -> usize {
-        self.growth_unless(document, || false)
+    /// At least the memory that putting a document adds to an index, or else any amount above `most_bytes`. The error names another limit
+    /// that the document exceeds.
+    pub fn growth(&self, document: &dyn Document, most_bytes: usize) -> Result<usize, String> {
+        self.growth_unless(document, most_bytes, || false)
     }
 
-    fn growth_unless(&self, document: &dyn Document, is_unchanged: impl FnOnce() -> bool) -> usize {
+    fn growth_unless(
+        &self,
+        document: &dyn Document,
+        most_bytes: usize,
+        adds_nothing: impl FnOnce() -> bool,
+    ) -> Parsed<usize> {
         let (mut all, mut bytes) = (0, ENTRY_BYTES);
         for field in &self.fields {
             let contents = document.contents(&field.path).unwrap_or_default();
             all += size(field, &contents);
             if all > ROUGH_SIZE {
-                if is_unchanged() {
-                    return 0;
-                }
-                // Of a key that is too large, the first fields are indexed for a moment.
-                return self
-                    .measure(document)
-                    .unwrap_or(SAFE_SIZE * Self::MOST_GROWTH_OF_BYTE);
+                return match adds_nothing() {
+                    true => Ok(0),
+                    false => self.measure(document, most_bytes),
+                };
             }
             bytes += contents.len() * (ENTRY_BYTES + vector_bytes(field));
             bytes += size(field, &contents)
                 * Self::MOST_GROWTH_OF_BYTE
                 * usize::from(vector_bytes(field) == 0);
         }
-        bytes
+        Ok(bytes)
     }
 
-    /// The memory that a document adds to an empty index, or why that is too much.
-    pub(super) fn measure(&self, document: &dyn Document) -> Parsed<usize> {
-        let mut counts = Counts::default();
+    /// [`Self::growth`] in an empty index, by counting.
+    fn measure(&self, document: &dyn Document, most_bytes: usize) -> Parsed<usize> {
+        let mut counts = Counts {
+            entries: 1 + self.fields.len(),
+            ..Counts::default()
+        };
         for field in &self.fields {
             let contents = document.contents(&field.path).unwrap_or_default();
-            if contents.iter().any(|it| *it != Content::Null) && !counts.add(field, &contents) {
-                break;
+            if contents.iter().all(|it| *it == Content::Null) {
+                continue;
             }
-            if !counts.are_allowed() {
+            match counts.add(field, &contents, most_bytes) {
+                Err(reason) if reason.starts_with(LIMIT_OVER) => return Err(reason),
+                Ok(()) if counts.growth() <= most_bytes => {}
+                // A malformed field ends the indexing too.
+                _ => break,
+            }
+            if counts.points_of_shapes > MAX_POINTS || counts.length > u32::MAX.into() {
                 return Err(format!(
-                    "SEARCH_LIMIT_OVER The key is too large to index: all its fields together may have {MAX_ENTRIES} different words, tags and \
-                     numbers, {MAX_TERMS} words, {MAX_POINTS} points of shapes, and {} MB",
-                    MAX_SIZE >> 20
+                    "{LIMIT_OVER} The key is too large to index: its shapes may have {MAX_POINTS} points together, and its words times \
+                     their weights may add up to {}",
+                    u32::MAX
                 ));
             }
         }
-        Ok(
-            ENTRY_BYTES * (1 + self.fields.len() + counts.entries)
-                + 4 * counts.terms
-                + counts.bytes,
-        )
+        Ok(counts.growth())
     }
 }

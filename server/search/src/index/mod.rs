@@ -39,6 +39,7 @@ use self::shapes::Shapes;
 use self::slab::Slab;
 use self::terms::{TermId, Terms};
 use self::values::{OnlyTag, Parsed, Values};
+use crate::error::{Error, LIMIT_OVER};
 use crate::point::Point;
 use crate::schema::{Field, FieldKind, Schema};
 use crate::source::Document;
@@ -272,33 +273,34 @@ impl Index {
 
     /// Adds a document, or brings it up to date. At `changes_at_ms` it [is due](Self::due) again, because it or a field expires.
     ///
-    /// A malformed field keeps the whole document out of all results.
-    pub fn put(&mut self, key: &[u8], document: &dyn Document, changes_at_ms: Option<u64>) {
-        let is_admitted = match self.schema.admits(key, document) {
-            Ok(it) => it,
-            Err(error) => {
-                return self.put_failure(key, format!("{error} (in FILTER)"), changes_at_ms);
-            }
-        };
-        if !is_admitted {
+    /// A malformed field keeps the whole document out of all results, as in Redis. So does a limit of TinyKV, whose error is then returned:
+    /// the index is incomplete, and must not be searched. Check the document's [growth](Self::growth) first.
+    pub fn put(
+        &mut self,
+        key: &[u8],
+        document: &dyn Document,
+        changes_at_ms: Option<u64>,
+    ) -> Option<String> {
+        let is_admitted = self.schema.admits(key, document);
+        if is_admitted == Ok(false) {
             self.remove(key);
             if changes_at_ms.is_some() {
                 let id = self.begin_change(key, changes_at_ms);
                 self.filtered.insert(id);
                 self.doc_bytes += self.docs[id].bytes();
             }
-            return;
+            return None;
         }
         let id = self.begin_change(key, changes_at_ms);
         let mut last_field = None;
-        let updated = self.update(id, document, &mut last_field);
-        self.end_change(id, updated, last_field);
-    }
-
-    /// Like [`Self::put`], for a document that cannot be read.
-    pub fn put_failure(&mut self, key: &[u8], reason: String, changes_at_ms: Option<u64>) {
-        let id = self.begin_change(key, changes_at_ms);
-        self.end_change(id, Err(reason), None);
+        let outcome = match is_admitted {
+            Ok(_) => self.update(id, document, &mut last_field),
+            Err(error) => Err(format!("{} (in FILTER)", error.into_reason())),
+        };
+        let reason = outcome.as_ref().err();
+        let exceeded = reason.filter(|it| it.starts_with(LIMIT_OVER)).cloned();
+        self.end_change(id, outcome, last_field);
+        exceeded
     }
 
     /// Removes a document, if it is there.
@@ -380,9 +382,9 @@ impl Index {
         last_field: &mut Option<FieldId>,
     ) -> Parsed<()> {
         let schema = Arc::clone(&self.schema);
-        self.docs[id].score = schema.score_of(document) as f32;
+        self.docs[id].score = schema.score_of(document).map_err(Error::into_reason)? as f32;
         if schema.language_field.is_some() {
-            let language = schema.language_of(document);
+            let language = schema.language_of(document).map_err(Error::into_reason)?;
             if language != self.language_of(id) {
                 self.clear(id);
             }
@@ -391,24 +393,11 @@ impl Index {
         let mut before = std::mem::take(&mut self.docs[id].fields)
             .into_iter()
             .peekable();
-        let (mut fields, mut size) = (Vec::with_capacity(before.len()), 0);
-        let (mut has_changed, mut is_measured) = (false, false);
+        let mut fields = Vec::with_capacity(before.len());
         let outcome = (0..).zip(&schema.fields).try_for_each(|(number, field)| {
             *last_field = Some(number);
-            let contents = document
-                .contents(&field.path)
-                .map_err(|it| it.to_string())?;
+            let contents = document.contents(&field.path).map_err(Error::into_reason)?;
             let digest = values::digest(&contents);
-            size += growth::size(field, &contents);
-            has_changed |= before
-                .peek()
-                .filter(|it| it.field == number)
-                .map(|it| it.digest)
-                != digest;
-            if has_changed && size > growth::SAFE_SIZE && !std::mem::replace(&mut is_measured, true)
-            {
-                schema.measure(document)?;
-            }
             match (before.next_if(|it| it.field == number), digest) {
                 (Some(stored), Some(digest)) if stored.digest == digest => fields.push(stored),
                 (stored, digest) => {

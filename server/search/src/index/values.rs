@@ -4,20 +4,17 @@ use std::borrow::Cow;
 
 use xxhash_rust::xxh3::Xxh3Default;
 
-use crate::error::shown;
+use crate::error::{LIMIT_OVER, shown};
 use crate::point::Point;
 use crate::schema::{Field, FieldKind, VectorSpec};
-use crate::shape::{CoordinateSystem, Shape};
-use crate::source::{Content, MAX_VALUES};
+use crate::shape::{CoordinateSystem, Flaw, Shape};
+use crate::source::Content;
 use crate::value::parse_number;
-
-/// The most bytes of text or tags in one field.
-const MAX_TEXT_BYTES: usize = 4 << 20;
 
 /// Redis reads no longer text as a point, and says so.
 const MAX_POINT_BYTES: usize = 128;
 
-/// The values of one field, or why they are malformed.
+/// The values of one field, or why they cannot be indexed. That text begins with [`LIMIT_OVER`] unless they are malformed.
 pub(super) type Parsed<T> = Result<T, String>;
 
 /// The values of one field of a document.
@@ -39,12 +36,6 @@ impl<'a> Values<'a> {
                     }
                     content => string(content),
                 })?;
-                if texts.iter().map(|it| it.len()).sum::<usize>() > MAX_TEXT_BYTES {
-                    return Err(format!(
-                        "SEARCH_LIMIT_OVER The field has more than {} MB",
-                        MAX_TEXT_BYTES >> 20
-                    ));
-                }
                 Self::Texts(texts)
             }
             FieldKind::Numeric if matches!(contents, [Content::Array(_)] | [_, _, ..]) => {
@@ -85,8 +76,12 @@ fn shape(system: CoordinateSystem, contents: &[Content<'_>]) -> Parsed<Shape> {
     ))
 }
 
-fn no_shape(reason: impl std::fmt::Display) -> String {
-    format!("SEARCH_VALUE_BAD Error indexing geoshape: {reason}")
+fn no_shape(flaw: Flaw) -> String {
+    let code = match flaw {
+        Flaw::Malformed(_) => "SEARCH_VALUE_BAD",
+        Flaw::BeyondLimits(_) => LIMIT_OVER,
+    };
+    format!("{code} Error indexing geoshape: {flaw}")
 }
 
 pub(super) fn string<'a>(content: &'a Content<'a>) -> Option<&'a [u8]> {
@@ -130,7 +125,7 @@ fn wrong_type(content: &Content<'_>) -> String {
         Content::Bool(_) => "Boolean type can be represent only TAG field",
         Content::Object => "Object type can represent only GEOMETRY fields",
         Content::Null => "Null type is not supported",
-        Content::Array(_) => "The array is nested, or too long",
+        Content::Array(_) => "The array is nested",
     };
     format!("SEARCH_JSON_TYPE_INVALID Invalid JSON type: {why}")
 }
@@ -174,7 +169,7 @@ pub(super) fn vectors(spec: &VectorSpec, contents: &[Content<'_>]) -> Parsed<Vec
             blob.len()
         )),
         Content::Bytes(blob) => spec.decode(blob),
-        Content::Array(elements) if elements.len() <= MAX_VALUES => {
+        Content::Array(elements) => {
             let element = |(nth, it)| {
                 number(it)
                     .and_then(|it| spec.element.round(it))

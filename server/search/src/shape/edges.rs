@@ -11,6 +11,9 @@ const PAIRS_OF_POINT: usize = 128;
 /// Testing a point against this many edges takes as long as comparing one pair.
 const EDGES_OF_PAIR: usize = 16;
 
+/// What [`validate`] says when it gives up.
+pub(super) const TOO_COMPLEX: &str = "too many holes, or long edges side by side. Simplify it";
+
 /// The number of an edge's ring, and its own number there.
 type Place = (usize, usize);
 
@@ -52,7 +55,7 @@ pub(super) fn validate(polygon: &Polygon) -> Result<(), &'static str> {
     let mut left = PAIRS_OF_POINT * polygon.coords_count();
     let mut spend = |pairs: usize| {
         let rest = left.checked_sub(pairs).map(|it| left = it);
-        rest.ok_or("too many holes, or long edges side by side. Simplify it")
+        rest.ok_or(TOO_COMPLEX)
     };
     let mut touches = hashbrown::HashMap::new();
     for (edge, (ring, nth)) in numbered(polygon) {

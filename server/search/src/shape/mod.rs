@@ -36,6 +36,22 @@ impl CoordinateSystem {
     }
 }
 
+/// Why a text gives no shape.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Flaw {
+    #[error("{0}")]
+    Malformed(String),
+    /// The shape may be valid, but TinyKV cannot work with it.
+    #[error("{0}")]
+    BeyondLimits(String),
+}
+
+impl From<&str> for Flaw {
+    fn from(reason: &str) -> Self {
+        Self::Malformed(reason.to_owned())
+    }
+}
+
 /// A point or a polygon.
 pub(crate) struct Shape {
     pub(crate) bounds: Rect,
@@ -45,7 +61,7 @@ pub(crate) struct Shape {
 
 impl Shape {
     /// Reads WKT. A shape must pass [`Self::validate`] before it is compared.
-    pub(crate) fn parse(text: &[u8], system: CoordinateSystem) -> Result<Self, String> {
+    pub(crate) fn parse(text: &[u8], system: CoordinateSystem) -> Result<Self, Flaw> {
         let coordinate = |it: &wkt::types::Coord| coordinate(it, system);
         let mut rings = Vec::new();
         match read(text)? {
@@ -85,9 +101,12 @@ impl Shape {
     }
 
     /// Refuses a polygon that has no clear inside.
-    pub(crate) fn validate(&self) -> Result<(), String> {
+    pub(crate) fn validate(&self) -> Result<(), Flaw> {
         let outcome = self.polygon.as_deref().map_or(Ok(()), edges::validate);
-        outcome.map_err(|it| format!("invalid geometry: Geometry has {it}"))
+        outcome.map_err(|it| match it {
+            edges::TOO_COMPLEX => Flaw::BeyondLimits(format!("the shape has {it}")),
+            _ => Flaw::Malformed(format!("invalid geometry: Geometry has {it}")),
+        })
     }
 
     pub(crate) fn points(&self) -> usize {
@@ -111,21 +130,21 @@ impl Shape {
 const UNKNOWN_TYPE: &str = "Should start with 'POLYGON' or 'POINT'";
 const TOO_FEW_POINTS: &str = "invalid geometry: Geometry has too few points";
 
-fn check_size(points: usize) -> Result<(), String> {
+fn check_size(points: usize) -> Result<(), Flaw> {
     match points > MAX_POINTS {
-        true => Err(format!(
+        true => Err(Flaw::BeyondLimits(format!(
             "a shape may have {MAX_POINTS} points at most. Simplify it"
-        )),
+        ))),
         false => Ok(()),
     }
 }
 
-fn read(text: &[u8]) -> Result<Wkt, String> {
+fn read(text: &[u8]) -> Result<Wkt, Flaw> {
     if text.len() > MAX_TEXT_BYTES {
-        return Err(format!(
+        return Err(Flaw::BeyondLimits(format!(
             "a shape may have {} MB at most",
             MAX_TEXT_BYTES >> 20
-        ));
+        )));
     }
     let text = text.trim_ascii();
     // The library would follow nested collections to any depth.
@@ -138,7 +157,9 @@ fn read(text: &[u8]) -> Result<Wkt, String> {
     }
     check_size(text.split(|it| *it == b',').count())?;
     let malformed = |reason| {
-        format!("{reason}. Expected WKT, such as POINT(1 2) or POLYGON((0 0, 0 1, 1 1, 0 0))")
+        Flaw::Malformed(format!(
+            "{reason}. Expected WKT, such as POINT(1 2) or POLYGON((0 0, 0 1, 1 1, 0 0))"
+        ))
     };
     let shape = String::from_utf8_lossy(text)
         .parse()
@@ -155,17 +176,21 @@ fn read(text: &[u8]) -> Result<Wkt, String> {
     }
 }
 
-fn coordinate(point: &wkt::types::Coord, system: CoordinateSystem) -> Result<Coord, String> {
+fn coordinate(point: &wkt::types::Coord, system: CoordinateSystem) -> Result<Coord, Flaw> {
     let (x, y) = (point.x + 0.0, point.y + 0.0);
     let is_valid = |it: f64| it == 0.0 || MAGNITUDES.contains(&it.abs());
     if point.z.is_some() || point.m.is_some() {
         Err("a point must have two coordinates".into())
     } else if !is_valid(x) || !is_valid(y) {
-        Err(format!("the point {x:e} {y:e} is out of range"))
+        let reason = format!("the point {x:e} {y:e} is out of range");
+        Err(match x.is_finite() && y.is_finite() {
+            true => Flaw::BeyondLimits(reason),
+            false => Flaw::Malformed(reason),
+        })
     } else if system == CoordinateSystem::Spherical && (x.abs() > 360.0 || y.abs() > 90.0) {
-        Err(format!(
+        Err(Flaw::Malformed(format!(
             "{x} {y} is no longitude and latitude. Swap them, or use a FLAT field"
-        ))
+        )))
     } else {
         Ok(Coord { x, y })
     }

@@ -4,6 +4,8 @@
 
 use geo::{Coord, LineString};
 
+use super::Flaw;
+
 /// An edge is cut into straight pieces that stay this near to its arc, in radians. That is 10 cm.
 const TOLERANCE: f64 = 1.5e-8;
 /// Edges of more than about 100 km would need more pieces, and are less exact.
@@ -12,7 +14,7 @@ const MOST_PIECES: f64 = 64.0;
 pub(super) const TURN: f64 = 360.0;
 
 /// Adds the points between the corners of closed rings. Longitudes go on beyond 180 degrees, instead of jumping.
-pub(super) fn flatten(rings: &mut [LineString]) -> Result<(), String> {
+pub(super) fn flatten(rings: &mut [LineString]) -> Result<(), Flaw> {
     let (mut count, mut middle) = (0, None);
     for LineString(ring) in rings.iter_mut().filter(|it| !it.0.is_empty()) {
         let corners = std::mem::take(ring);
@@ -30,7 +32,7 @@ pub(super) fn flatten(rings: &mut [LineString]) -> Result<(), String> {
         // The rectangle of a world map has become a line.
         let is_world = west == east && corners.iter().any(|it| it.x != corners[0].x);
         if ring.first() != ring.last() || east - west >= TURN || is_world {
-            return Err("a polygon must not go around a pole or the whole earth. Split it, or use a FLAT field".into());
+            return Err(Flaw::BeyondLimits("a polygon must not go around a pole or the whole earth. Split it, or use a FLAT field".into()));
         }
         middle.get_or_insert(west.midpoint(east));
         count += ring.len();
@@ -45,14 +47,16 @@ fn near(point: Coord, longitude: f64) -> Coord {
 }
 
 /// Adds the points of an edge, except for its first.
-fn add_edge(from: Coord, to: Coord, ring: &mut Vec<Coord>) -> Result<(), String> {
+fn add_edge(from: Coord, to: Coord, ring: &mut Vec<Coord>) -> Result<(), Flaw> {
     let (west, east) = if from.x <= to.x {
         (from, to)
     } else {
         (to, from)
     };
     if east.x - west.x >= TURN / 2.0 || to.y.abs() == 90.0 {
-        return Err("an edge must not touch a pole, or span 180 degrees of longitude".into());
+        return Err(Flaw::BeyondLimits(
+            "an edge must not touch a pole, or span 180 degrees of longitude".into(),
+        ));
     }
     let (width, height) = (
         (east.x - west.x).to_radians(),

@@ -34,9 +34,12 @@ pub(super) const CASES: &[Case] = &[
         Fails("FT.PROFILE i SEARCH QUERY <100000|w%~>", "clauses"),
     ],
     // Fields times the tags of a key.
-    &[Works(
-        "FT.CREATE i SCHEMA <200|t AS t% TAG >; HSET k t <50000|%,>; FT.SEARCH i *",
-    )],
+    &[
+        Works("FT.CREATE i SCHEMA <200|t AS t% TAG >"),
+        Fails("HSET k t <50000|%,>", MEMORY),
+        Works("HSET k other <50000|%,>; FT.ALTER i SCHEMA ADD <200|other AS o% TAG >"),
+        Fails("FT.SEARCH i @o1:{1}", LIMIT),
+    ],
     // Rows times the size of a value.
     &[
         Works(

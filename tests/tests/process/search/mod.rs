@@ -1,5 +1,6 @@
 //! Search in servers. The crate `search` has the tests of queries.
 
+mod complete;
 mod definitions;
 mod graphs;
 mod keys;
