@@ -1,5 +1,7 @@
 //! A cache that is full and may evict nothing: a write finds the room that was made just before it.
 
+mod large_values;
+
 use bytes::BytesMut;
 use resp::{Frame, encode_command};
 use tests::process::{Client, Cluster, Server, until};
@@ -36,6 +38,8 @@ fn pipeline(client: &mut Client, commands: &[&[&str]]) -> Frame {
 
 fn fill(client: &mut Client) {
     client.text(&["DEL", "backlog"]);
+    // One key may not fill the cache.
+    client.text(&["SET", "other", &"x".repeat(1_000_000)]);
     let element = "x".repeat(500_000);
     until("memory is full", || {
         is_oom(&pipeline(client, &[&["RPUSH", "backlog", &element]])).then_some(())
@@ -75,7 +79,7 @@ fn a_writer_that_keeps_adding_a_few_keys_with_an_expiry_gets_oom_near_the_limit(
         let pair = |name| {
             [
                 ["SETEX", name, "3600", &value],
-                ["ZADD", "names", "1", name],
+                ["ZADD", ["names", "more"][round % 2], "1", name],
             ]
         };
         let commands: Vec<_> = names.iter().flat_map(|name| pair(name.as_str())).collect();
@@ -83,7 +87,13 @@ fn a_writer_that_keeps_adding_a_few_keys_with_an_expiry_gets_oom_near_the_limit(
         is_oom(&pipeline(&mut client, &commands))
     });
     assert!(is_refused);
-    let members: usize = client.text(&["ZCARD", "names"]).parse().expect("a number");
+    let count = |key| {
+        client
+            .text(&["ZCARD", key])
+            .parse::<usize>()
+            .expect("a number")
+    };
+    let members: usize = ["names", "more"].map(count).iter().sum();
     assert!((6_000..=(4 << 20) / 400).contains(&members), "{members}");
 }
 
@@ -121,8 +131,10 @@ fn a_new_leader_counts_a_collection_that_it_had_dropped_and_that_keeps_changing(
     until("it is a cache", || {
         (client.info("raft", "raft_is_cache") == "1").then_some(())
     });
-    let value = "x".repeat(1 << 20);
-    let push = [&["RPUSH", "list"][..], &[value.as_str(); 8], &["last"]].concat();
+    // Only a script can make a list larger than the limit.
+    let script = "for n = 1, 8 do redis.call('RPUSH', 'list', ('x'):rep(2 ^ 20)) end \
+        return redis.call('RPUSH', 'list', 'last')";
+    let push = ["EVAL", script, "0"];
     assert_eq!(client.text(&push), "9");
     cluster.wait_until_all_have_everything();
     until("the follower drops it", || {

@@ -49,6 +49,17 @@ pub(super) async fn run(
         offset: 0,
         completes: false,
     };
+    let limits = shared.store.config.load().node_limits();
+    if limits.most_value_bytes().is_some() {
+        // The parts of a value that is too large for the cache would displace other keys. An empty part at its end lets the leader refuse it
+        // first, and has no effect otherwise.
+        let offset = call.args[at].len() as u64;
+        let end = Some(Upload { offset, ..upload });
+        if let Err(refusal @ Failure::Refused(_)) = send(&[b"APPEND", call.args[1], b""], end).await
+        {
+            return Err(refusal);
+        }
+    }
     for part in call.args[at].chunks(PART_BYTES) {
         match send(&[b"APPEND", call.args[1], part], Some(upload)).await {
             Ok(response) if response.replies == "+OK\r\n" => upload.offset += part.len() as u64,

@@ -10,6 +10,8 @@
 //! run out of memory. It then reports its excess to the leader. The leader evicts for it, or refuses writes for as long as the follower keeps
 //! reporting that nothing may be evicted. A follower that has no room for a snapshot from memory reports the size that would fit.
 
+pub(crate) mod large_values;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};

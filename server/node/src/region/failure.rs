@@ -15,6 +15,8 @@ use storage::ids::StoreId;
 use storage::proto::command::Lack;
 use transport::ForwardError;
 
+use super::eviction::large_values::TOO_LARGE_TO_CACHE;
+
 /// Why a batch got no replies from the Region that it was sent to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
@@ -73,6 +75,8 @@ pub enum Refusal {
     IndexesAreFull,
     /// One command would add too much to them.
     TooLargeToIndex,
+    /// One value would displace nearly all other keys of the cache.
+    TooLargeToCache,
     /// This node's memory is older than the reads accept.
     TooStale(Duration),
     /// A request of this many bytes fits no log entry.
@@ -118,6 +122,7 @@ impl Refusal {
             HELD_TOO_LONG => Self::Held,
             INDEXES_ARE_FULL => Self::IndexesAreFull,
             TOO_LARGE_TO_INDEX => Self::TooLargeToIndex,
+            TOO_LARGE_TO_CACHE => Self::TooLargeToCache,
             _ if reason == CommandError::ABOVE_MAXDISK.to_string() => Self::AboveMaxdisk,
             _ => Self::Remote(reason),
         }
@@ -132,6 +137,7 @@ impl Refusal {
                 | Self::DiskFull
                 | Self::IndexesAreFull
                 | Self::TooLargeToIndex
+                | Self::TooLargeToCache
                 | Self::TooLargeToLoad
         )
     }
@@ -252,6 +258,7 @@ pub fn text(failure: &Failure) -> String {
         Failure::Refused(Refusal::AboveMaxdisk) => CommandError::ABOVE_MAXDISK.to_string(),
         Failure::Refused(Refusal::IndexesAreFull) => INDEXES_ARE_FULL.to_owned(),
         Failure::Refused(Refusal::TooLargeToIndex) => TOO_LARGE_TO_INDEX.to_owned(),
+        Failure::Refused(Refusal::TooLargeToCache) => TOO_LARGE_TO_CACHE.to_owned(),
         Failure::Refused(Refusal::TooStale(bound)) => format!(
             "MASTERDOWN This node could not confirm in time that its data is at most {} ms out of date",
             bound.as_millis()

@@ -15,11 +15,12 @@ use raftstore::{Error, HELD_TOO_LONG, LONGEST_WAIT_FOR_HOLD, Result};
 use state_machine::{Call, Machine, Ran};
 use storage::level::SCRIPT_WORK;
 use storage::proto::command::commit_step::Step;
-use storage::proto::command::{Request, RequestHeader};
+use storage::proto::command::{Lack, Request, RequestHeader};
 use storage::shard::commit::step_of;
 use transport::LinkRoom;
 
 use super::batch::{self, BatchProperties};
+use super::eviction::large_values;
 use super::indexing::reservation::{self, IndexReservation};
 use super::indexing::room;
 use super::loading::{self, ReadLoads};
@@ -59,6 +60,8 @@ pub enum Obstacle {
     Throttle,
     /// The request, or a value that it makes, may be too long for an entry.
     Length,
+    /// A value may become too large for the cache.
+    LargeValue,
     /// A search index lags, or may lack the memory for the write.
     Indexes,
     /// A transaction has scripts, and one of them may never end.
@@ -77,6 +80,7 @@ const BEFORE_WRITES: &[Obstacle] = &[
     Obstacle::Throttle,
     Obstacle::Elsewhere,
     Obstacle::Length,
+    Obstacle::LargeValue,
     Obstacle::Indexes,
     Obstacle::ColdKeys,
     Obstacle::UntriedScripts,
@@ -126,6 +130,7 @@ impl Obstacle {
             }
             Self::Throttle => replica.throttle_delay(request).is_some(),
             Self::Length => batch::may_be_too_long(request),
+            Self::LargeValue => large_values::may_outgrow(machine, properties, request),
             Self::Indexes => {
                 replica.indexes_may_delay()
                     || reservation::may_be_needed(replica, properties, request)
@@ -307,6 +312,12 @@ impl<'b, R: Replica> BatchRun<'b, R> {
                     .await
             }
             Obstacle::Length => batch::check_length(request).await?,
+            Obstacle::LargeValue => {
+                let lack = large_values::admit(replica, self.properties, request).await?;
+                if let Some(lack) = lack.filter(|_| request.lack() == Lack::Nothing) {
+                    self.request.to_mut().set_lack(lack);
+                }
+            }
             Obstacle::Indexes => {
                 room::check_growth(replica, request).await?;
                 self.index_room = replica.reserve_index_room(self.properties, request).await?;

@@ -36,6 +36,8 @@ pub struct Eviction {
     pub bytes: u64,
     /// The chosen keys.
     pub victims: Vec<Victim>,
+    /// A key that exceeds the whole limit. It is the only victim of its round.
+    oversized: Option<Victim>,
     /// Whether the policy allows any key to be evicted.
     may_evict: bool,
     /// Whether such keys take long to find.
@@ -53,6 +55,7 @@ impl Eviction {
             resource,
             bytes: 0,
             victims: Vec::new(),
+            oversized: None,
             may_evict: true,
             are_scarce: false,
             is_asked: false,
@@ -73,6 +76,9 @@ impl Eviction {
         }
         let limit = dataset.limit(resource);
         due.bytes = pressure.bytes_to_evict().max(pressure.asked().bytes);
+        let mut large_keys = dataset.large_keys().into_iter();
+        let oversized = large_keys.find(|it| it.is_oversized && it.is_evictable);
+        due.oversized = oversized.map(|it| it.victim);
         due.may_evict = limit.has_victims();
         due.are_scarce = limit.evictable_bytes() < dataset.used_disk() / SCARCE_PARTS;
         Some(due)
@@ -146,6 +152,16 @@ impl Evictor {
         is_late: impl Fn() -> bool,
     ) -> Result<Option<Eviction>> {
         let (dataset, mut left) = (machine.dataset(), if due.may_evict { due.bytes } else { 0 });
+        if let Some(victim) = due.oversized.take().filter(|_| left > 0) {
+            due.victims = match due.resource {
+                Resource::Memory => vec![victim],
+                _ => {
+                    let keys = (victim.db, vec![victim.key]);
+                    (self.on_disk).victims_among(|| dataset.read(), keys, 1, random())?
+                }
+            };
+            left = 0;
+        }
         for _ in 0..SAMPLES_PER_ENTRY {
             let sample = match due.resource {
                 _ if left == 0 => break,

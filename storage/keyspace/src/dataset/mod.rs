@@ -83,6 +83,7 @@ use memory::{database, expiry};
 use unlocked::speculative_results;
 
 pub use capacity::cache::CacheStatus;
+pub use capacity::large_values::LargeKey;
 pub use capacity::limit::{Limit, Resource};
 pub use capacity::memory::{Headroom, IndexRoom, StoreMemory};
 pub use capacity::{Capacity, NodeLimits};

@@ -610,6 +610,9 @@ impl<'a> Txn<'a> {
         if !self.dataset.counts_lookups() {
             self.dataset.note_modified(db, at, key);
         }
+        if happened != Happened::Deleted {
+            self.dataset.note_if_large(db, at, key);
+        }
         self.dataset
             .watches
             .note_change(self.index, logical, at, happened);

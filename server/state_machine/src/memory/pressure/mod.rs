@@ -5,6 +5,8 @@
 //! Every replica computes the pressure from the Region's memory before an entry's responses leave. So the pressure is never older than a
 //! reply, and a new leader knows it from its first entry on.
 //!
+//! An oversized value does not count towards the excess. It is evicted by itself, or else makes the node full.
+//!
 //! The limit applies to the whole node. With several Regions, an entry of one changes the pressure on all of them (`parts`).
 
 mod parts;
@@ -14,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use keyspace::dataset::{Dataset, Resource};
+use keyspace::dataset::{Dataset, LargeKey, Resource};
 use parking_lot::{Mutex, MutexGuard};
 use storage::ids::LogIndex;
 use tokio::sync::{Notify, watch};
@@ -44,6 +46,8 @@ struct Gauge {
     shares: watch::Sender<Shares>,
     /// The size of the last change set.
     released_bytes: AtomicU64,
+    /// See [`Pressure::room_of_any_value`]. Stored as its complement, so that the default is no limit.
+    value_room_complement: AtomicU64,
     risen: Notify,
     asked: Mutex<Asked>,
 }
@@ -79,6 +83,26 @@ struct RegionPressure {
     gauge: Arc<Gauge>,
     usage: RegionUsage,
     is_moving: bool,
+    oversized: Oversized,
+}
+
+/// A Region's values that each exceed the whole limit.
+#[derive(Clone, Copy, Default)]
+struct Oversized {
+    bytes: u64,
+    has_evictable: bool,
+    has_unevictable: bool,
+}
+
+impl Oversized {
+    fn among(keys: &[LargeKey]) -> Self {
+        let oversized = || keys.iter().filter(|it| it.is_oversized);
+        Self {
+            bytes: oversized().map(|it| it.victim.bytes).sum(),
+            has_evictable: oversized().any(|it| it.is_evictable),
+            has_unevictable: oversized().any(|it| !it.is_evictable),
+        }
+    }
 }
 
 impl Default for Pressure {
@@ -138,17 +162,28 @@ impl Pressure {
 
     /// Recomputes the pressure. Call it under the lock whenever the data, the limit or the policy may have changed.
     pub fn check(&self, dataset: &Dataset) {
-        let data = dataset.data_limit();
+        let (data, large_keys) = (dataset.data_limit(), dataset.large_keys());
+        let value_room = match dataset.most_value_bytes() {
+            None => u64::MAX,
+            Some(most_bytes) if large_keys.is_empty() => most_bytes / 2,
+            Some(_) => 0,
+        };
+        if value_room != self.room_of_any_value() {
+            (self.own.value_room_complement).store(!value_room, Ordering::Relaxed);
+        }
         if data.max_bytes().is_none() && !self.is_over() {
             return;
         }
+        let oversized = Oversized::among(&large_keys);
         if self.is_shared() {
-            return self.check_all(dataset);
+            return self.check_all(dataset, oversized);
         }
         let limit = data.max_bytes().unwrap_or(u64::MAX);
-        let over = data.used_bytes().saturating_sub(limit);
-        if over > 0 || self.is_over() {
-            self.store.is_over.store(over > 0, Ordering::Relaxed);
+        let over = data.used_bytes().saturating_sub(oversized.bytes);
+        let over = over.saturating_sub(limit);
+        let is_over = over > 0 || oversized.bytes > 0;
+        if is_over || self.is_over() {
+            self.store.is_over.store(is_over, Ordering::Relaxed);
             self.note_reduced_limit(dataset, over);
             let part = if over > 0 && dataset.cache().evicts() {
                 over + data.spare_bytes()
@@ -165,17 +200,18 @@ impl Pressure {
                 }
             };
             let is_full = over > 0 && (!data.has_victims() || are_too_few());
-            self.own.set(limit, over, part, is_full);
+            let part = part.max(oversized.has_evictable.into());
+            (self.own).set(limit, over, part, is_full || oversized.has_unevictable);
         }
     }
 
-    fn check_all(&self, dataset: &Dataset) {
+    fn check_all(&self, dataset: &Dataset, oversized: Oversized) {
         let data = dataset.data_limit();
         let exact_bytes = (self.is_high() || self.is_full_here())
             .then(|| data.few_evictable_bytes())
             .flatten();
         let evictable_bytes = exact_bytes.unwrap_or_else(|| data.evictable_bytes());
-        let bytes = data.used_bytes();
+        let bytes = data.used_bytes().saturating_sub(oversized.bytes);
         // The search for leftovers is slow, and matters only when memory may be full.
         let is_moving = dataset.shard().open().is_some()
             || (evictable_bytes == 0 && self.is_over() && dataset.has_leftovers());
@@ -186,7 +222,7 @@ impl Pressure {
         {
             own.usage.intake_bytes += bytes.saturating_sub(own.usage.bytes);
             (own.usage.bytes, own.usage.evictable_bytes) = (bytes, evictable_bytes);
-            own.is_moving = is_moving;
+            (own.is_moving, own.oversized) = (is_moving, oversized);
         }
         let limit = data.max_bytes().unwrap_or(u64::MAX);
         let split = MemorySplit::new(limit, regions.iter().map(|it| it.usage));
@@ -197,16 +233,19 @@ impl Pressure {
         self.store
             .is_far_over
             .store(split.is_far_over(), Ordering::Relaxed);
-        if self.store.is_over.swap(over > 0, Ordering::Relaxed) || over > 0 {
+        let is_over = over > 0 || regions.iter().any(|it| it.oversized.bytes > 0);
+        if self.store.is_over.swap(is_over, Ordering::Relaxed) || is_over {
             self.note_reduced_limit(dataset, over);
             let tolerated = if regions.iter().any(|it| it.is_moving) {
                 limit / MOVING_PARTS
             } else {
                 0
             };
-            let is_full = split.is_full(tolerated);
+            let is_full =
+                split.is_full(tolerated) || regions.iter().any(|it| it.oversized.has_unevictable);
             for region in regions.iter() {
                 let part = split.part(region.usage, data.spare_bytes());
+                let part = part.max(region.oversized.has_evictable.into());
                 region.gauge.set(limit, over, part, is_full);
             }
         }
@@ -230,6 +269,12 @@ impl Pressure {
     /// Whether a node with several Regions exceeds the limit by more than the usual lag of their leaders.
     pub fn is_far_over(&self) -> bool {
         self.store.is_far_over.load(Ordering::Relaxed)
+    }
+
+    /// The bytes that any key of the Region can gain without exceeding [`Dataset::most_value_bytes`].
+    #[inline]
+    pub fn room_of_any_value(&self) -> u64 {
+        !self.own.value_room_complement.load(Ordering::Relaxed)
     }
 
     /// What the followers ask this Region to evict.

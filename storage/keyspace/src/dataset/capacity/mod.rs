@@ -1,9 +1,10 @@
 //! How much memory and disk a data set may take.
 //!
 //! `limit` measures the data against the limits that eviction keeps, and `cache` decides whether keys may be evicted at all. `memory` says
-//! when objects are dropped or loaded, which deletes nothing.
+//! when objects are dropped or loaded, which deletes nothing. `large_values` keeps one value from displacing all others.
 
 pub(super) mod cache;
+pub(super) mod large_values;
 pub(super) mod limit;
 pub(super) mod memory;
 
@@ -14,6 +15,7 @@ use super::memory::evict::EvictionPolicy;
 use super::memory::recent_uses::RecentUses;
 use crate::types::Limits;
 use cache::CacheStatus;
+use large_values::LargeKeys;
 use limit::Resource;
 use memory::MemoryShare;
 
@@ -91,6 +93,7 @@ pub struct Capacity {
     /// See [`Dataset::set_cache_budget`].
     cache_budget_bytes: Option<u64>,
     recent_uses: Option<Arc<RecentUses>>,
+    large_keys: LargeKeys,
 }
 
 impl Capacity {

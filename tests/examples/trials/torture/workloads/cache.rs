@@ -160,7 +160,10 @@ impl Cache {
 
     /// Fills memory with a key that may not be evicted, deletes it, and writes.
     fn make_room(&self, place: usize) -> Result<(), String> {
-        let push = format!("RPUSH backlog {}", "x".repeat(scale(&self.stage) * 700_000));
+        let value = "x".repeat(scale(&self.stage) * 700_000);
+        // One key alone may not fill the cache.
+        self.stage.ask(&format!("SET {{backlog}}:other {value}"))?;
+        let push = format!("RPUSH backlog {value}");
         let answer = self.stage.wait(|| {
             let mut client = self.stage.connect(place)?;
             match call(&mut client, &push) {
@@ -180,6 +183,7 @@ impl Cache {
                 other => other.map(|_| Ok(())),
             }
         })?;
+        self.stage.ask("DEL {backlog}:other")?;
         self.usage.lock().after_del.push((place, answer));
         Ok(())
     }
