@@ -82,8 +82,11 @@ spec:
           {{- include "tinykv.container" . | nindent 10 }}
           args:
             {{- include "tinykv.directives" . | trim | nindent 12 }}
+            {{- /* A single node has no use for the secret, and would wait for RAFT.CLUSTER INIT with it. */}}
+            {{- if gt (int .Values.replicas) 1 }}
             - --cluster-secret-file
             - /etc/tinykv/cluster-secret
+            {{- end }}
             {{- with .Values.backup.url }}
             - {{ print "--backup-url=" . | quote }}
             {{- end }}
@@ -104,7 +107,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            {{- /* No pod may join a single node: after the loss of its volume, that node would start a second cluster. */}}
+            {{- /* No pod joins a single node. */}}
             {{- if gt (int .Values.replicas) 1 }}
             - name: TINYKV_STATEFULSET
               value: {{ $name }}

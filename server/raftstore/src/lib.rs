@@ -106,7 +106,7 @@ pub use error::{Error, Result};
 pub use fatal::{fatal, on_damage, refuse_to_serve};
 pub use log_writer::{GroupCommit, LogWriter, WriteOutcome};
 pub use logger::region_span;
-pub use membership::bootstrap::first_descriptor;
+pub use membership::bootstrap::{BootstrapGate, BootstrapWait, first_descriptor};
 pub use membership::identity::SharedIdentity;
 pub use membership::{Configuration, Member, Members};
 pub use peer::Peer;

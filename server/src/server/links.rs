@@ -57,7 +57,7 @@ impl LinkThread {
         }))
     }
 
-    /// Starts the transport on this thread. A new single node then waits, so that a cluster that misses a member here can contact it.
+    /// Starts the transport on this thread.
     pub(super) async fn connect(
         &self,
         shared: &Arc<Shared>,
@@ -78,7 +78,7 @@ impl LinkThread {
         config.tls = Arc::clone(&shared.store.tls);
         let transport = self
             .runtime
-            .spawn(Transport::start(config, Arc::clone(&handler) as _))
+            .spawn(Transport::start(config, handler))
             .await??;
         links.standing.get_or_init(|| ActiveTransport {
             transport: Arc::clone(&transport),
@@ -88,7 +88,6 @@ impl LinkThread {
         // The members may have changed meanwhile.
         links.set_members(&router.status().members);
         shared.store.transport.get_or_init(|| transport);
-        handler.wait_for_contact().await;
         Ok(())
     }
 }

@@ -84,6 +84,12 @@ pub(super) fn start(
         .with_stats(stats)
         .with_users(acl::CommandDirectory::new(settings.users.clone(), commands))?;
     let opener = Opener::start(&settings, identity.store, &engines.raft, reserve)?;
+    bootstrap_guard::hold_if_in_doubt(
+        &settings,
+        &identity,
+        &opener.identity,
+        backup::earlier::find,
+    )?;
     let threads = opener.start_peer(&settings, (storage, 0), &machine, open)?;
     let runtime = current_thread_runtime()?;
     let router = threads.router();

@@ -378,7 +378,8 @@ async fn accept_unbounded(
 /// What an established node tells a dialer with another cluster id.
 fn rejection(hello: &Hello, context: &TransportContext) -> Rejection {
     let own = context.identity.store_id;
-    if hello.to == own && context.handler.has_recovered_from(&hello.cluster_id) {
+    // Whatever id the dialer expects: a machine that has joined the recovered cluster has a new one.
+    if context.handler.has_recovered_from(&hello.cluster_id) {
         Rejection::Recovered
     } else if hello.from != own && !context.directory.admits(hello.from) {
         Rejection::Removed

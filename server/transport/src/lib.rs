@@ -219,7 +219,7 @@ pub trait Handler: Send + Sync + 'static {
     fn is_established(&self) -> bool {
         false
     }
-    /// Whether this node has left the cluster with this id by RAFT.RECOVER.
+    /// Whether this node's cluster has replaced the cluster with this id by RAFT.RECOVER.
     fn has_recovered_from(&self, _cluster_id: &[u8; 16]) -> bool {
         false
     }

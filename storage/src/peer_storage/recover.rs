@@ -46,8 +46,8 @@ pub fn recover(
     PeerStorage::write_first(engines, batches, &ident, &bootstrap)
 }
 
-/// The ids of the clusters that this node has superseded with [`recover`].
-pub fn former_cluster_ids(engines: &Engines) -> Result<Vec<Bytes>> {
+/// The ids of the clusters that this node's cluster has superseded with [`recover`].
+fn former_cluster_ids(engines: &Engines) -> Result<Vec<Bytes>> {
     let state = bootstrap_state::persisted(engines)?;
     Ok(state.unwrap_or_default().former_cluster_ids)
 }

@@ -660,6 +660,9 @@ pub struct BootstrapMessage {
     /// the sender's
     #[prost(message, optional, tag = "2")]
     pub state: ::core::option::Option<super::store::BootstrapState>,
+    /// the sender is not admitted, and knows of RAFT.CLUSTER INIT
+    #[prost(bool, tag = "3")]
+    pub is_ordered: bool,
 }
 /// A voter that may have lost its log's tail reports that to its leader, with a number that it chooses. The leader responds with the index
 /// up to which the voter must get the log before it counts again. See raftstore::election::forgetful. `beyond`, from a leader: the voter has
@@ -799,6 +802,9 @@ pub struct RaftMessage {
     /// the sender's
     #[prost(message, optional, tag = "53")]
     pub identity: ::core::option::Option<super::store::ClusterIdentity>,
+    /// in the Root: the clusters that this one has replaced with RAFT.RECOVER, 16 bytes each
+    #[prost(bytes = "bytes", tag = "70")]
+    pub former_cluster_ids: ::prost::bytes::Bytes,
     /// in heartbeat responses: how long the oldest committed entry has waited to be applied
     #[prost(uint64, tag = "54")]
     pub apply_lag_ms: u64,

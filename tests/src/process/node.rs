@@ -107,8 +107,11 @@ impl Server {
         Arc::clone(self.temporary.insert(Arc::new(dir)))
     }
 
-    /// Starts a server on `port`, its data in `dir`, and waits until it answers.
+    /// Starts a server on `port`, its data in `dir`, and waits until it answers. One with a secret and without other nodes then gets
+    /// [`Self::init`].
     pub fn start_on(port: u16, dir: &Path, options: &[&str]) -> Self {
+        let has = |name: &str| options.iter().any(|option| option.starts_with(name));
+        let is_first = has("--cluster-secret") && !has("--cluster-peers") && !has("--join");
         let options = options.iter().map(ToString::to_string).collect();
         let mut server = Self::spawn(
             port,
@@ -118,7 +121,20 @@ impl Server {
             RecentLog::default(),
         );
         server.wait_until_it_answers();
+        if is_first {
+            server.init();
+        }
         server
+    }
+
+    /// Sends RAFT.CLUSTER INIT until the node is part of a cluster.
+    pub fn init(&self) {
+        until("RAFT.CLUSTER INIT succeeds", || {
+            let mut client = Client::connect(self.port).ok()?;
+            let reply = client.call(&["RAFT.CLUSTER", "INIT"]).ok()?;
+            let reply = reply.as_str()?;
+            (reply.starts_with("OK ") || reply == "ERR Already cluster member").then_some(())
+        });
     }
 
     /// Starts a server with these environment variables besides, and does not wait.

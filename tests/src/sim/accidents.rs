@@ -44,7 +44,7 @@ impl World {
         self.node(store).insert_disk(image);
     }
 
-    /// Restarts these nodes with empty disks, so that they bootstrap a new cluster. The checks of the log ignore that cluster.
+    /// Restarts these nodes with empty disks, and orders them to bootstrap a new cluster. The checks of the log ignore that cluster.
     pub fn start_over(&mut self, stores: &[u64]) {
         for &store in stores {
             self.wipe(store);
@@ -52,6 +52,13 @@ impl World {
             self.node(store).fuse.clear();
         }
         stores.iter().for_each(|store| self.restart(*store));
+        self.init(stores[0]);
+    }
+
+    /// RAFT.CLUSTER INIT on a node that runs.
+    pub fn init(&mut self, store: u64) {
+        let running = self.node(store).running.as_ref().expect("it runs");
+        running.peer().bootstrap_gate().order();
     }
 
     /// Rolls a follower back at a time when that is detectable, because the other nodes have all writes.

@@ -108,6 +108,7 @@ def test_a_survivor_keeps_its_data_beside_a_second_cluster(engine: Engine) -> No
     for node in lost:
         cluster.lose_volume(node)
     cluster.start(*lost)
+    engine.until("it is bootstrapped", lambda: str(ask(lost[0], "RAFT.CLUSTER", "INIT")).startswith(("OK", "Already")))
     engine.until("the second cluster serves", lambda: ask(lost[0], "SET", "second", "cluster") == "OK")
     cluster.start(survivor)
     # The script restarts the server once, because another node leads.

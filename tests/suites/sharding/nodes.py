@@ -109,6 +109,8 @@ class Cluster:
         return [node for node in self.nodes if not node.is_killed]
 
     def wait_until_ready(self):
+        if len(self.ports) == 1:
+            until("the node is a cluster", lambda: self.nodes[0].client.execute_command("RAFT.CLUSTER", "INIT"))
         until("the nodes serve", lambda: all(node.raft() and node.client.dbsize() >= 0 for node in self.living()))
 
     def cluster_client(self):

@@ -140,6 +140,7 @@ fn a_node_first_started_with_a_wrong_address_recovers_once_it_is_corrected() {
     for node in &mut nodes {
         node.wait_until_it_answers();
     }
+    nodes[0].init();
     until("two found the cluster", || {
         let reply = nodes[0].client().call(&["SET", "key", "value"]).ok()?;
         (reply.as_str() == Some("OK")).then_some(())
@@ -239,13 +240,11 @@ fn a_node_that_cannot_join_reports_why_at_once() {
     refused("empty", &[], "cluster-secret is not set");
 }
 
-/// Every redis.conf has these two lines. In Redis, the first one turns the second off.
 #[test]
-fn the_log_warns_that_a_stock_redis_conf_weakens_durability() {
+fn the_log_warns_that_everysec_weakens_durability() {
     let dir = tempfile::tempdir().expect("a directory");
     let log = format!("{}/log", dir.path().display());
     let options = [
-        "--appendonly=no",
         "--appendfsync=everysec",
         "--loglevel=warning",
         "--logfile",

@@ -61,13 +61,14 @@ fn cluster_that_may_lack_tails(url: &str) -> Cluster {
     cluster
 }
 
-/// Kills all nodes, and starts them again after `meanwhile` has had each data directory.
+/// Kills all nodes, and starts them again after `meanwhile` has had each data directory. Empty nodes begin a new cluster.
 fn restart(cluster: &mut Cluster, meanwhile: impl Fn(&Path)) {
     cluster.nodes.iter_mut().for_each(Server::kill);
     for node in &mut cluster.nodes {
         meanwhile(node.dir());
         node.start_again();
     }
+    cluster.nodes[0].init();
     for node in &mut cluster.nodes {
         node.wait_until_it_answers();
         wait_for(node, "ok");

@@ -434,6 +434,7 @@ fn wrong_options_exit_with_a_reason() {
             "--shard-replicas 3 or more",
         ),
         (2, &["--chaos"], "--playground 3 or more"),
+        (1, &["--cluster-secret", "text"], "leave out the secret"),
         // Only a node finds this out.
         (
             3,

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use tests::process::{Client, Load, Server, until};
 
+use super::second_cluster::wait_for_reply;
+
 const SECRET: [&str; 2] = ["--cluster-secret", "secret of the tests"];
 
 fn start(dir: &Path, name: &str) -> Server {
@@ -90,6 +92,48 @@ fn the_last_of_three_nodes_continues_alone_after_raft_recover() {
     wait_for_voters(&first, "2");
     assert_eq!(fourth.client().info("raft", "raft_node_id"), "4");
     verdict.check(&mut fourth.client());
+}
+
+/// The member that meets the old majority has only joined a node that has joined the recovered one, two recoveries later.
+#[test]
+fn every_member_of_a_recovered_cluster_stops_the_old_majority() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut first = start(dir.path(), "first");
+    let mut old = ["old 2", "old 3", "old 4"].map(|name| join(dir.path(), name, &first));
+    let mut reused = join(dir.path(), "reused", &first);
+    for node in old.iter().chain([&reused]) {
+        wait_for_voters(node, "5");
+    }
+    wait_for_reply(&first, &["SET", "key", "old"], "OK");
+    old.iter_mut().for_each(Server::kill);
+    reused.lose_disk();
+    let recover = |node: &Server| {
+        wait_for_reply(node, &["RAFT.RECOVER", "LOSE-WRITES"], "OK");
+        wait_for_voters(node, "1");
+    };
+    recover(&first);
+    let mut second = join(dir.path(), "second", &first);
+    wait_for_voters(&second, "2");
+    first.kill();
+    recover(&second);
+    wait_for_reply(&second, &["SET", "key", "new"], "OK");
+    reused.set_option("--join", &format!("127.0.0.1:{}", second.port()));
+    reused.start_again();
+    wait_for_voters(&reused, "2");
+
+    // It must know from its own disk.
+    second.kill();
+    reused.kill();
+    reused.start_again();
+    reused.wait_until_it_answers();
+    old.iter_mut().for_each(Server::start_again);
+    for node in &mut old {
+        assert!(!node.wait().success());
+        let said = node.refuses_to_start_again();
+        assert!(said.contains("has run RAFT.RECOVER"), "{said}");
+    }
+    second.start_again();
+    wait_for_reply(&reused, &["GET", "key"], "new");
 }
 
 #[test]

@@ -127,6 +127,7 @@ fn a_damaged_survivor_does_not_join_a_second_cluster() {
     damage(&mut cluster.nodes[2]);
     cluster.nodes[..2].iter_mut().for_each(Server::lose_disk);
     cluster.nodes[..2].iter_mut().for_each(Server::start_again);
+    cluster.nodes[0].init();
     wait_for_reply(&cluster.nodes[0], &["SET", "key", "new value"], "OK");
     assert_declines(&cluster.nodes[2], "belongs to another cluster");
 }

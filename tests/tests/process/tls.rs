@@ -200,6 +200,7 @@ fn a_node_without_a_good_certificate_gets_nothing() {
             Server::start_on(ports[id - 1], &dir.path().join(name).join(&id_text), &words)
         };
         let nodes = [start(1, &good), start(2, &good), start(3, &third)];
+        nodes[0].init();
         let load = Load::start(2, &ports[..2], 7);
         load.wait_for(300);
         load.stop(7).check(&mut nodes[0].client());

@@ -17,11 +17,30 @@ fn bootstrapped(seed: u64) -> (World, u64, [u64; 2]) {
     (world, leader, [second, third])
 }
 
-/// A world whose third node never started.
+/// A world whose third node never started, and whose first node has the order to bootstrap without it.
 fn without_the_third(seed: u64) -> World {
     let mut world = World::new(Options::new(seed));
     world.wipe(3);
+    world.init(1);
     world
+}
+
+#[test]
+fn a_majority_without_its_disks_bootstraps_no_second_cluster_unasked() {
+    for seed in 0..10 {
+        let (mut world, leader, [other, survivor]) = bootstrapped(seed);
+        world.write(leader, 1, 7);
+        world.crash(survivor);
+        for store in [leader, other] {
+            world.wipe(store);
+        }
+        for store in [leader, other] {
+            world.restart(store);
+        }
+        world.run_ms(LONG_MS);
+        assert_eq!(world.leader(), None, "seed {seed}");
+        assert!(!world.is_admitted(leader) && !world.is_admitted(other));
+    }
 }
 
 #[test]

@@ -159,9 +159,8 @@ pub(super) const ROWS: &[Directive] = &[
         "allow-bootstrap",
         "yes",
         bool_of!(allow_bootstrap),
-        "Allows a node with an empty data directory to bootstrap a new cluster. Set `no` on every node once the cluster is running, so \
-         that nodes that lose their disks never start a second, empty cluster. With `no`, an empty node can still join the existing \
-         cluster. See docs/operating.md#lost-and-damaged-disks.",
+        "Allows a node with an empty data directory to bootstrap a new cluster. With `no`, it never does, not even on `RAFT.CLUSTER INIT`, \
+         but it can still join an existing cluster. See docs/operating.md#a-second-cluster.",
     )
     .run_time()
     .own(),

@@ -270,7 +270,12 @@ fn subscribed(entry: &RegistryEntry, session: &Session) -> CommandResult {
 fn loading(entry: &RegistryEntry, shared: &Shared) -> CommandResult {
     match shared.imports.progress() {
         Some(progress) if !entry.spec.flags.has(Flags::LOADING) => {
-            Err(CommandError::reply(format!("LOADING {progress}")))
+            match shared.store.cluster_identity.bootstrap_gate().wait() {
+                // The import may wait for RAFT.CLUSTER INIT.
+                Some(_) if entry.spec.name == "raft.cluster" => Ok(()),
+                Some(wait) => Err(CommandError::reply(format!("LOADING {wait}"))),
+                None => Err(CommandError::reply(format!("LOADING {progress}"))),
+            }
         }
         _ => Ok(()),
     }

@@ -58,6 +58,8 @@ impl PipelineRunner<'_> {
             && session.subscriptions.is_empty()
             && !session.login.is_outdated(&shared.store.users)
             && shared.regions.root().level() >= CHECKED_USERS
+            // A restored node has a level before it is part of a cluster. The usual way reports why it waits.
+            && (shared.regions.root().leader().is_some() || users::ensure_bootstrapped(shared).is_ok())
     }
 
     async fn read_while_confirming(

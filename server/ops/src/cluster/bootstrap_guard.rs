@@ -3,24 +3,86 @@
 //! A node that has lost its disk looks like a new one. It must not bootstrap if `allow-bootstrap` is `no`, or if it has ever learned of an
 //! existing cluster from a node that knows the secret. That knowledge is recorded in a file, because a supervisor restarts the node, and
 //! the other nodes may be unreachable then. The node can still join a cluster.
+//!
+//! Weaker signs of an existing cluster only make the node wait for RAFT.CLUSTER INIT: see [`hold_if_in_doubt`].
 
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 use base::config::Settings;
 use base::process::folders;
+use raftstore::SharedIdentity;
 use storage::engine::Engines;
 use storage::ids::FIRST_REGION;
 use storage::peer_storage::PeerStorage;
 use storage::peer_storage::vacant::{Holding, holding};
 
+use super::identity::Identity;
+
 /// Holds the reason, as text.
 const FILE: &str = "existing-cluster";
 
-/// How long a new single node with a secret waits before it serves. The members of a cluster dial a lost node at least once a second.
-pub const WAIT_FOR_CONTACT: Duration = Duration::from_millis(1250);
+/// The pause between two attempts to read `backup-url`.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+const ALONE: &str = "it has a cluster secret, but no peers and no data of its own. To bootstrap a new cluster, send it RAFT.CLUSTER INIT. If \
+    it has lost its data and its cluster exists, send RAFT.NODE REMOVE with its id to a member, and start it with --join HOST:PORT of a member";
+
+/// Returns the URL of the backups of the cluster with this configuration and id, if there are any. It may block.
+type FindBackups = fn(&Settings, [u8; 16]) -> anyhow::Result<Option<String>>;
+
+/// Makes a node that has never taken part in a cluster wait for RAFT.CLUSTER INIT if its cluster may exist already:
+///
+/// * It has a secret, but no peers to ask. It may be the first node of a cluster that grew by joins.
+/// * Its `backup-url` has backups of this cluster, or cannot be read. All members may have lost their disks.
+///
+/// Call it before the Root's Peer starts.
+pub fn hold_if_in_doubt(
+    settings: &Arc<Settings>,
+    identity: &Identity,
+    shared: &SharedIdentity,
+    find_backups: FindBackups,
+) -> io::Result<()> {
+    if !identity.is_vacant || !settings.has_cluster_secret() {
+        return Ok(());
+    }
+    if settings.cluster_peers.len() <= 1 {
+        shared.bootstrap_gate().hold(ALONE.to_owned());
+    } else if settings.backup.is_on() && !identity.is_restored {
+        let reason = "it is checking whether backup-url has backups of this cluster";
+        shared.bootstrap_gate().hold(reason.to_owned());
+        let (settings, shared, id) = (Arc::clone(settings), shared.clone(), identity.cluster_id);
+        thread::Builder::new()
+            .name("backup-check".into())
+            .spawn(move || {
+                let gate = shared.bootstrap_gate();
+                while gate.revise_hold(doubt_from(find_backups(&settings, id))) {
+                    thread::sleep(RETRY_INTERVAL);
+                }
+            })?;
+    }
+    Ok(())
+}
+
+fn doubt_from(backups: anyhow::Result<Option<String>>) -> Option<String> {
+    match backups {
+        Ok(found) => found.map(|url| {
+            format!(
+                "its data directory is empty, but backup-url has backups of this cluster. If another node has the data, start that node. \
+                 To restore the backups, start all nodes with empty data directories and --restore {url}. To bootstrap an empty cluster \
+                 instead, send RAFT.CLUSTER INIT"
+            )
+        }),
+        Err(error) => Some(format!(
+            "it cannot check whether backup-url has backups of this cluster: {error:#}. Correct that, or send RAFT.CLUSTER INIT to \
+             bootstrap an empty cluster"
+        )),
+    }
+}
 
 /// Durably records that a cluster exists. Returns `reason`, followed by the way to undo this.
 pub fn record(dir: &Path, reason: &str) -> String {

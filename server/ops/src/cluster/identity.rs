@@ -6,7 +6,6 @@ use std::sync::Arc;
 use anyhow::Context;
 use base::config::{Secret, Settings};
 use base::process::folders;
-use bytes::Bytes;
 use keyspace::dataset::RECORD_FORMAT;
 use os::logging::list;
 use os::tls::Tls;
@@ -15,7 +14,7 @@ use sha2::{Digest, Sha256};
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::{Durability, Engines};
 use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, StoreId};
-use storage::peer_storage::bootstrap::restored;
+use storage::peer_storage::bootstrap::{has_taken_part, restored};
 use storage::peer_storage::life::{self, Life};
 use storage::peer_storage::vacant;
 use storage::peer_storage::{self, PeerStorage, PeerStorageOptions};
@@ -29,8 +28,6 @@ use super::join::{self, Joined};
 pub struct Identity {
     /// The cluster's id.
     pub cluster_id: [u8; 16],
-    /// The ids of the clusters that this node has left with RAFT.RECOVER.
-    pub former_cluster_ids: Vec<Bytes>,
     /// This node's id.
     pub store: StoreId,
     /// A random number, drawn when the data directory was created; 0 in old directories.
@@ -43,14 +40,6 @@ pub struct Identity {
     pub is_restored: bool,
     /// An earlier process has used the data directory.
     pub is_restarted: bool,
-}
-
-impl Identity {
-    /// Whether this node has left the cluster with this id by RAFT.RECOVER.
-    pub fn has_recovered_from(&self, cluster_id: &[u8; 16]) -> bool {
-        let mut former = self.former_cluster_ids.iter();
-        former.any(|former| former == &cluster_id[..])
-    }
 }
 
 /// Reads the identity in the data directory, or makes one at the first start: from the configuration, or by joining a cluster.
@@ -106,7 +95,6 @@ pub fn establish(settings: &Settings, tls: &Tls, engines: &Engines) -> anyhow::R
     );
     Ok(Identity {
         cluster_id,
-        former_cluster_ids: Vec::new(),
         store,
         birth: ident.birth,
         is_new_and_alone: settings.has_cluster_secret()
@@ -131,10 +119,12 @@ fn known(settings: &Settings, engines: &Engines, ident: &StoreIdent) -> anyhow::
             ident.store_id
         );
     }
-    let is_vacant = vacant::is_new_initial_member(engines)?;
+    let is_bootstrapping = region.epoch.is_none_or(|epoch| epoch.conf_ver == 1);
+    let was_always_alone = is_bootstrapping && members == [ident.store_id];
+    let is_vacant = vacant::is_new_initial_member(engines)?
+        || was_always_alone && !has_taken_part(engines.raft.as_ref(), FIRST_REGION)?;
     let identity = Identity {
         cluster_id,
-        former_cluster_ids: peer_storage::recover::former_cluster_ids(engines)?,
         store: StoreId(ident.store_id),
         birth: ident.birth,
         is_new_and_alone: settings.has_cluster_secret()
@@ -163,7 +153,6 @@ fn known(settings: &Settings, engines: &Engines, ident: &StoreIdent) -> anyhow::
         peers => peers.iter().map(|peer| peer.store_id.get()).collect(),
     };
     if !configured.iter().all(|id| members.contains(id)) || configured.len() != members.len() {
-        let is_bootstrapping = region.epoch.is_none_or(|epoch| epoch.conf_ver == 1);
         if is_bootstrapping {
             anyhow::bail!(
                 "the data directory {} belongs to a cluster of nodes {}, and cluster-peers has nodes {}: correct \
@@ -241,7 +230,6 @@ fn joined(settings: &Settings, tls: &Tls, engines: &Engines) -> anyhow::Result<I
     let (cluster_id, store) = (joined.cluster_id, joined.store);
     Ok(Identity {
         cluster_id,
-        former_cluster_ids: Vec::new(),
         store,
         birth: become_member(settings, engines, joined)?,
         is_new_and_alone: false,

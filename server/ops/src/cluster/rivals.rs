@@ -7,7 +7,8 @@
 //! * both have the same cluster id, and so were bootstrapped with the same configuration, or
 //! * it takes this node for one of its members, and this node has that member's id or line in `cluster-peers`, or has always been alone.
 //!
-//! A node yields to an older rival, and exits. Beside a newer one, it serves only while its own Root has a leader. A side without a leader
+//! A node yields to an older rival, and exits, unless its cluster was recovered from that one.
+//! Beside a newer one, it serves only while its own Root has a leader. A side without a leader
 //! stops nobody. Neither does a cluster that dials a wrong address for a node that it is adding.
 
 use std::sync::Arc;
@@ -85,7 +86,7 @@ fn standing(shared: &Shared, expected_member: Option<StoreId>) -> ClusterStandin
 }
 
 fn on_standing(shared: &Shared, identity: &Identity, other: StoreId, theirs: ClusterStanding) {
-    if identity.has_recovered_from(&theirs.cluster_id) {
+    if (shared.store.cluster_identity).has_recovered_from(&theirs.cluster_id) {
         return;
     }
     let (settings, members) = (

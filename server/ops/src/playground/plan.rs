@@ -93,6 +93,11 @@ pub(super) struct PlaygroundPlan {
 
 impl PlaygroundPlan {
     pub(super) fn new(request: &PlaygroundArgs, settings: &Settings) -> anyhow::Result<Self> {
+        if request.nodes == 1 && settings.has_cluster_secret() {
+            bail!(
+                "a single node with a cluster secret would wait for RAFT.CLUSTER INIT: leave out the secret, or start more nodes"
+            );
+        }
         let ports = (0..request.nodes).map(|at| Ports::of_node(at, settings));
         let ports = ports.collect::<Option<_>>().with_context(|| {
             format!(
@@ -192,7 +197,7 @@ impl PlaygroundPlan {
             common.extend([option.into(), file.clone().into()]);
             std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))
         };
-        if !self.has_secret {
+        if !self.has_secret && self.ports.len() > 1 {
             add_file("--cluster-secret-file", "cluster-secret", random_hex()?)?;
         }
         if self.sets_requirepass {

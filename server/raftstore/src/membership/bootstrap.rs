@@ -11,32 +11,39 @@
 //!
 //! | which others | how many | then this node |
 //! |---|---|---|
-//! | any | ⌈n/2⌉ | is admitted late |
+//! | any, once some member is admitted | ⌈n/2⌉ | is admitted late |
 //! | unadmitted members that know of no bootstrap, or members that bootstrapped with this node | ⌊n/2⌋ | bootstraps the cluster with them |
 //!
-//! The cluster is bootstrapped when all initial members have answered, or after [`TIMEOUT_ROUNDS`] without the silent ones. A node need
-//! not wait if another node has already bootstrapped the cluster with it.
+//! The cluster is bootstrapped when all initial members have answered, because a silent one may have the data of an existing cluster. Only
+//! after an *order* (RAFT.CLUSTER INIT), which the nodes pass on to each other, do they give up on the silent ones. A node need not wait if
+//! another node has already bootstrapped the cluster with it.
 //!
 //! A node may lose its disk and ask again. Any ⌈n/2⌉ others then include one that remembers its first birth, because ⌈n/2⌉ plus the nodes
 //! of its first admission are more than the `n - 1` others. It can find ⌊n/2⌋ unadmitted members only among nodes that no admitted node has
 //! ever reached. Together with it, they are a majority that cannot know of the rest. With three members, this needs one that was never
-//! there, one that lost its disk and one that is unreachable. To rule that out, wait for all initial members when you bootstrap.
+//! there, one that lost its disk and one that is unreachable. They would still need an order.
 //!
 //! A node is *barred* from bootstrapping if a cluster may exist already: see [`Peer::bar_bootstrap`]. It tells the others, and all of them
-//! then wait for an admitted member. So empty nodes never admit each other, however many they are.
+//! then wait for an admitted member. So empty nodes never admit each other, however many they are. A *hold* works
+//! like a bar, but an order ends it ([`BootstrapGate`]). A node that is the only initial member asks nobody, so only a hold makes it wait.
 //!
 //! A node that is not admitted may still bootstrap another cluster after its configuration is corrected. It keeps the recorded births,
 //! because other nodes may rely on them (`storage::peer_storage::vacant`).
 //!
 //! A node that joins later is admitted from the start: the log makes it a voter, and ids are never reused.
 
+mod advice;
+mod gate;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use os::logging::list;
 use storage::ids::{PeerId, StoreId};
 use storage::proto::command::{BootstrapMessage, RaftMessage};
 use storage::proto::store::{self as pb, BootstrapState, ClusterIdentity, StoreBirth};
 
+pub use self::gate::{BootstrapGate, BootstrapWait};
 use crate::membership::Members;
 use crate::peer::Peer;
 use crate::peer::ready::Outbox;
@@ -46,11 +53,8 @@ use crate::time::clock::Now;
 /// Ticks between two rounds of questions.
 const ASK_TICKS: u32 = 5;
 
-/// After this many rounds, the cluster is bootstrapped without the members that have not answered.
+/// This many rounds after an order, the cluster is bootstrapped without the members that have not answered.
 const TIMEOUT_ROUNDS: u32 = 20;
-
-/// After this many rounds, the node warns repeatedly that other members are missing.
-const REMIND_ROUNDS: u32 = 100;
 
 /// One node's state of the bootstrap.
 #[derive(Clone, Debug, Default)]
@@ -71,6 +75,17 @@ pub(crate) struct Bootstrap {
     refused_by: Option<u64>,
     /// The nodes because of which this one must not bootstrap a cluster.
     barred_by: BTreeSet<u64>,
+    /// Why this node needs an order to bootstrap a cluster.
+    hold: Option<String>,
+    /// The round in which this node got the order.
+    ordered_in: Option<u32>,
+    /// This node is the only initial member, and has started with a hold. Its saved state says that it is admitted: its first vote is
+    /// what records the bootstrap.
+    waits_alone: bool,
+    /// For how long the cause of the wait has been the same.
+    waited_ticks: u32,
+    /// `state.former_cluster_ids`, concatenated as in messages.
+    former_cluster_ids: Bytes,
 }
 
 impl Bootstrap {
@@ -82,13 +97,14 @@ impl Bootstrap {
         Self {
             me: me.get(),
             others: members.filter(|store| *store != me.get()).collect(),
+            former_cluster_ids: state.former_cluster_ids.concat().into(),
             state,
             ..Self::default()
         }
     }
 
     pub(crate) fn is_admitted(&self) -> bool {
-        self.state.admitted
+        self.state.admitted && !self.waits_alone
     }
 
     /// The cluster's identity, which may not be saved yet: see [`crate::membership::identity`].
@@ -100,25 +116,45 @@ impl Bootstrap {
         self.is_dirty |= std::mem::replace(&mut self.state.identity, identity) != identity;
     }
 
+    /// The ids of the clusters that this one has replaced, concatenated. They may not be saved yet.
+    pub(crate) fn former_cluster_ids(&self) -> &Bytes {
+        &self.former_cluster_ids
+    }
+
+    /// Adds the former ids that another member knows.
+    pub(crate) fn learn_former_cluster_ids(&mut self, theirs: &[u8]) {
+        for id in theirs.as_chunks::<16>().0 {
+            let known = &mut self.state.former_cluster_ids;
+            if !known.iter().any(|it| it == &id[..]) {
+                known.push(Bytes::copy_from_slice(id));
+                self.former_cluster_ids = known.concat().into();
+                self.is_dirty = true;
+            }
+        }
+    }
+
     /// Called once a tick until this node is admitted: asks the other members at intervals.
-    pub(crate) fn tick(&mut self) {
+    fn tick(&mut self) {
+        if self.waits_alone {
+            self.waits_alone = self.is_reluctant();
+            return;
+        }
         if self.wait_ticks > 0 {
             self.wait_ticks -= 1;
             return;
         }
         self.wait_ticks = ASK_TICKS;
-        self.rounds += 1;
+        self.rounds = self.rounds.saturating_add(1);
         let questions = self.others.iter().map(|other| (*other, true));
         self.outgoing.extend(questions);
-        if self.rounds >= REMIND_ROUNDS && self.rounds.is_power_of_two() {
-            tracing::warn!(
-                "this node is new, and does not vote until enough of the nodes {} have acknowledged it; so far {} have. Start the \
-                 others, or look in this log for why they are unreachable. If they have been replaced, send RAFT.NODE REMOVE {} \
-                 to a current member, and restart this node with --join and that member's host:port",
-                list(&self.others),
-                self.knowing().count(),
-                self.me
-            );
+    }
+
+    /// Takes an order, unless this node is barred.
+    fn order(&mut self) {
+        if self.ordered_in.is_none() && !self.is_barred() {
+            self.ordered_in = Some(self.rounds);
+            // A node that has objected may have been stopped since. The others answer again.
+            self.heard.retain(|_, theirs| theirs.admitted);
         }
     }
 
@@ -138,6 +174,9 @@ impl Bootstrap {
                 if theirs.admitted && !self.is_among_initial_members(&theirs) {
                     self.is_dirty |= !std::mem::replace(&mut self.state.bootstrapped, true);
                 }
+                if message.is_ordered {
+                    self.order();
+                }
                 self.heard.insert(from, theirs);
                 self.admit_if_known();
             }
@@ -156,11 +195,16 @@ impl Bootstrap {
         }
     }
 
-    /// The state that this node sends. Older releases understand a bar too, as a bootstrap without this node.
-    fn reported(&self) -> BootstrapState {
-        BootstrapState {
-            bootstrapped: !self.state.admitted && self.is_barred(),
-            ..self.state.clone()
+    /// The message that this node sends. Older releases understand a bar or a hold too, as a bootstrap without this node.
+    fn message(&self, asks: bool) -> BootstrapMessage {
+        let is_new = !self.state.admitted;
+        BootstrapMessage {
+            asks,
+            is_ordered: is_new && self.ordered_in.is_some() && !self.is_barred(),
+            state: Some(BootstrapState {
+                bootstrapped: is_new && self.is_reluctant(),
+                ..self.state.clone()
+            }),
         }
     }
 
@@ -168,8 +212,22 @@ impl Bootstrap {
         self.state.bootstrapped || !self.barred_by.is_empty()
     }
 
+    fn is_held(&self) -> bool {
+        self.hold.is_some() && self.ordered_in.is_none() && !self.is_bootstrapped_with_me()
+    }
+
+    /// Whether this node objects to a bootstrap, for any reason.
+    fn is_reluctant(&self) -> bool {
+        self.is_barred() || self.is_held()
+    }
+
+    fn is_bootstrapped_with_me(&self) -> bool {
+        let mut heard = self.heard.values();
+        heard.any(|theirs| self.is_among_initial_members(theirs))
+    }
+
     fn admit_if_known(&mut self) {
-        let may_exist = self.is_barred() || self.heard.values().any(|it| it.bootstrapped);
+        let may_exist = self.is_reluctant() || self.heard.values().any(|it| it.bootstrapped);
         if may_exist && !self.heard.values().any(|it| it.admitted) {
             return;
         }
@@ -178,12 +236,10 @@ impl Bootstrap {
             .knowing()
             .filter(|other| self.bootstraps_with(*other))
             .collect();
-        let is_bootstrapped = self
-            .heard
-            .values()
-            .any(|it| self.is_among_initial_members(it));
         let all_answered = self.heard.len() == self.others.len();
-        let may_found = is_bootstrapped || all_answered || self.rounds > TIMEOUT_ROUNDS;
+        let is_overdue =
+            (self.ordered_in).is_some_and(|round| self.rounds - round > TIMEOUT_ROUNDS);
+        let may_found = self.is_bootstrapped_with_me() || all_answered || is_overdue;
         if may_found && together.len() >= initial_members / 2 {
             let with = |store_id: u64| StoreBirth {
                 store_id,
@@ -195,7 +251,9 @@ impl Bootstrap {
                 "this node is bootstrapping the cluster; the ids of the other nodes so far: {}",
                 list(&together)
             );
-        } else if self.knowing().count() < initial_members.div_ceil(2) {
+        } else if !self.heard.values().any(|it| it.admitted)
+            || self.knowing().count() < initial_members.div_ceil(2)
+        {
             return;
         } else {
             tracing::info!("this node now takes part in elections and replication");
@@ -228,7 +286,7 @@ impl Bootstrap {
     /// Whether `other` has bootstrapped the cluster with this node, or still may.
     fn bootstraps_with(&self, other: u64) -> bool {
         self.heard.get(&other).is_some_and(|theirs| {
-            let is_new = !theirs.admitted && !theirs.bootstrapped && !self.is_barred();
+            let is_new = !theirs.admitted && !theirs.bootstrapped && !self.is_reluctant();
             is_new || self.is_among_initial_members(theirs)
         })
     }
@@ -251,17 +309,49 @@ impl Peer {
         self.bootstrap.is_admitted()
     }
 
+    /// The gate of this node's bootstrap.
+    pub fn bootstrap_gate(&self) -> &BootstrapGate {
+        self.config.identity.bootstrap_gate()
+    }
+
+    /// Called when the Peer starts.
+    pub(crate) fn start_bootstrap(&mut self) {
+        if self.is_root() {
+            let gate = self.config.identity.bootstrap_gate();
+            self.bootstrap.hold = gate.read().0;
+            self.bootstrap.waits_alone = gate.is_held() && self.bootstrap.others.is_empty();
+            gate.publish(self.bootstrap.wait());
+        }
+    }
+
+    /// Called once a tick until this node is admitted.
+    pub(crate) fn tick_bootstrap(&mut self, now: Now) {
+        let gate = self.config.identity.bootstrap_gate();
+        let is_ordered;
+        (self.bootstrap.hold, is_ordered) = gate.read();
+        if is_ordered {
+            self.bootstrap.order();
+        }
+        self.bootstrap.tick();
+        let wait = self.bootstrap.wait();
+        if let Some(wait) = &wait {
+            let is_new = gate.wait().as_ref() != Some(wait);
+            self.bootstrap.log_wait(wait, is_new);
+        }
+        gate.publish(wait);
+        if self.is_admitted() {
+            tracing::info!("this node is bootstrapping a cluster of its own");
+            self.campaign_if_alone(now);
+        }
+    }
+
     /// Sets whether node `by` keeps this node from bootstrapping a cluster, because it answers with another secret. The node passes its
     /// own id for any reason that lasts. A barred node can still be admitted to a cluster that exists.
     pub fn bar_bootstrap(&mut self, by: StoreId, is_barred: bool) {
-        if !is_barred {
-            self.bootstrap.barred_by.remove(&by.get());
-        } else if self.bootstrap.barred_by.insert(by.get()) && by != self.config.store {
-            tracing::warn!(
-                "node {by} answers with another cluster secret, so it may belong to an existing cluster. This node does not bootstrap \
-                 a new one until both have the same secret, or node {by} is stopped"
-            );
-        }
+        match is_barred {
+            true => self.bootstrap.barred_by.insert(by.get()),
+            false => self.bootstrap.barred_by.remove(&by.get()),
+        };
     }
 
     /// Why this node must stop, if it must: it is an initial member that lost its data, or the others lost entries that it executed.
@@ -289,6 +379,9 @@ impl Peer {
         if let Some(bootstrap) = message.bootstrap {
             self.bootstrap.on_message(from.store_id, bootstrap);
         }
+        if self.is_root() && self.is_admitted() {
+            self.bootstrap_gate().publish(None);
+        }
         StepResult::Stepped
     }
 
@@ -310,19 +403,15 @@ impl Peer {
     /// Called when a write has ended that may have had the bootstrap state.
     pub(crate) fn on_bootstrap_saved(&self) {
         if self.is_root() && !self.bootstrap.is_dirty && !self.unpersisted.holds_all_messages() {
-            self.config.identity.set(self.bootstrap.identity());
+            self.config.identity.follow(&self.bootstrap);
         }
     }
 
     /// Sends the queued bootstrap messages.
     pub(crate) fn send_bootstrap(&mut self, out: &mut dyn Outbox) {
         for (to, asks) in std::mem::take(&mut self.bootstrap.outgoing) {
-            let bootstrap = BootstrapMessage {
-                asks,
-                state: Some(self.bootstrap.reported()),
-            };
             out.send(RaftMessage {
-                bootstrap: Some(bootstrap),
+                bootstrap: Some(self.bootstrap.message(asks)),
                 ..self.envelope(to)
             });
         }
@@ -384,6 +473,7 @@ mod tests {
             let mut group = Self::new(size);
             let initial_members: Vec<u64> = (1..=size / 2 + 1).collect();
             initial_members.iter().for_each(|id| group.start(*id));
+            group.node(1).order();
             group.ask_on(&initial_members);
             assert_eq!(group.admitted(), initial_members);
             group
@@ -404,20 +494,18 @@ mod tests {
             self.stores.insert(id, bootstrap);
         }
 
+        fn node(&mut self, id: u64) -> &mut Bootstrap {
+            self.stores.get_mut(&id).expect("it runs")
+        }
+
         /// Node `id` asks the reachable nodes, and receives their answers.
         fn ask(&mut self, id: u64, reachable: &[u64]) {
             self.stores.get_mut(&id).expect("it runs").rounds += 1;
             for &other in reachable.iter().filter(|other| **other != id) {
-                let question = BootstrapMessage {
-                    asks: true,
-                    state: Some(self.stores[&id].reported()),
-                };
+                let question = self.stores[&id].message(true);
                 let asked = self.stores.get_mut(&other).expect("it runs");
                 asked.on_message(id, question);
-                let answer = BootstrapMessage {
-                    asks: false,
-                    state: Some(asked.reported()),
-                };
+                let answer = asked.message(false);
                 let asking = self.stores.get_mut(&id).expect("it runs");
                 asking.on_message(other, answer);
             }
@@ -449,12 +537,57 @@ mod tests {
     }
 
     #[test]
-    fn any_majority_bootstraps_a_cluster_and_no_minority_does() {
+    fn without_an_order_only_all_initial_members_bootstrap_a_cluster() {
         for size in 2..=6 {
             let all: Vec<u64> = (1..=size).collect();
             for up in subsets(&all) {
                 let mut group = Group::new(size);
                 up.iter().for_each(|id| group.start(*id));
+                group.ask_on(&up);
+                let expected = if up == all { &all[..] } else { &[] };
+                assert_eq!(group.admitted(), expected, "{up:?} of {size}");
+            }
+        }
+    }
+
+    #[test]
+    fn one_hold_stops_all_nodes_until_any_of_them_gets_an_order() {
+        for size in 2..=5 {
+            let all: Vec<u64> = (1..=size).collect();
+            for held in subsets(&all).filter(|held| !held.is_empty()) {
+                let mut group = Group::new(size);
+                all.iter().for_each(|id| group.start(*id));
+                for &id in &held {
+                    group.node(id).hold = Some("there are backups".to_owned());
+                }
+                group.ask_on(&all);
+                assert_eq!(group.admitted(), [0; 0], "{held:?} of {size}");
+                group.node(1).order();
+                group.ask_on(&all);
+                assert_eq!(group.admitted(), all, "{held:?} of {size}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_order_ignores_the_objection_of_a_node_that_was_stopped() {
+        let mut group = Group::new(3);
+        (1..=3).for_each(|id| group.start(id));
+        group.node(3).barred_by.insert(3);
+        group.ask_on(&[1, 2, 3]);
+        group.node(1).order();
+        group.ask_on(&[1, 2]);
+        assert_eq!(group.admitted(), [1, 2]);
+    }
+
+    #[test]
+    fn with_an_order_any_majority_bootstraps_a_cluster_and_no_minority_does() {
+        for size in 2..=6 {
+            let all: Vec<u64> = (1..=size).collect();
+            for up in subsets(&all) {
+                let mut group = Group::new(size);
+                up.iter().for_each(|id| group.start(*id));
+                up.iter().take(1).for_each(|id| group.node(*id).order());
                 group.ask_on(&up);
                 if (up.len() as u64) <= size / 2 {
                     assert_eq!(group.admitted(), [0; 0], "{up:?} of {size}");
@@ -479,6 +612,7 @@ mod tests {
                 up.iter().for_each(|id| group.start(*id));
                 let barred = group.stores.get_mut(&up[0]).expect("it runs");
                 barred.barred_by.insert(size);
+                group.node(up[1]).order();
                 group.ask_on(&up);
                 assert_eq!(group.admitted(), [0; 0], "{up:?} of {size}");
                 let barred = group.stores.get_mut(&up[0]).expect("it runs");

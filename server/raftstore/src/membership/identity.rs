@@ -12,6 +12,10 @@
 //! **The rule.** A node with a settled identity ignores a node with another settled one, and a leader with any other one, in all Regions.
 //! Until level [`level::CLUSTER_IDENTITY`] is in force, it still follows a leader that has no identity.
 //!
+//! **Former ids.** RAFT.RECOVER gives a cluster a new cluster id and a new identity. The former members may return as an older cluster, to
+//! which no member must yield. So the Root's messages also carry the former cluster ids, and each node saves those that are new to it before
+//! it responds. They are not in the log, so they need no level: an older release ignores them. Each recovery adds 16 bytes.
+//!
 //! While the other cluster has a leader and the own Root has none, the node is *outvoted*, and ignores all messages of the other Regions.
 //! In a placed cluster, the survivors may have the quorum of some Regions, which would serve beside the other cluster.
 
@@ -19,6 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use bytes::Bytes;
+use parking_lot::Mutex;
 use storage::ids::{LogIndex, StoreId};
 use storage::level;
 use storage::peer_storage::bootstrap::FIRST_TERM;
@@ -26,6 +32,7 @@ use storage::proto::command::RaftMessage;
 use storage::proto::raft::MessageType;
 use storage::proto::store::ClusterIdentity;
 
+use crate::membership::bootstrap::{Bootstrap, BootstrapGate};
 use crate::peer::ready::Outbox;
 use crate::peer::{Peer, mix};
 use crate::time::clock::Now;
@@ -53,12 +60,26 @@ struct IdentityState {
     /// For how much longer another cluster is taken to have a leader.
     rival_leader_ms: AtomicU64,
     is_outvoted: AtomicBool,
+    /// The ids of the clusters that this one has replaced, concatenated.
+    former_cluster_ids: Mutex<Bytes>,
+    gate: BootstrapGate,
 }
 
 impl SharedIdentity {
     /// The identity, if it is settled. An older cluster has a smaller one.
     pub fn settled(&self) -> Option<u64> {
         self.get().filter(|it| it.is_settled).map(|it| it.number)
+    }
+
+    /// Whether this node's cluster has replaced the cluster with this id by RAFT.RECOVER.
+    pub fn has_recovered_from(&self, cluster_id: &[u8; 16]) -> bool {
+        let former = self.0.former_cluster_ids.lock();
+        former.as_chunks().0.contains(cluster_id)
+    }
+
+    /// Decides whether this node may begin a cluster with a new identity.
+    pub fn bootstrap_gate(&self) -> &BootstrapGate {
+        &self.0.gate
     }
 
     /// Records that another cluster, which claims this node, has a leader now.
@@ -75,8 +96,11 @@ impl SharedIdentity {
         })
     }
 
-    pub(crate) fn set(&self, identity: Option<ClusterIdentity>) {
-        let ClusterIdentity { number, is_settled } = identity.unwrap_or_default();
+    /// Takes over the Root's bootstrap state, which must be saved.
+    pub(crate) fn follow(&self, saved: &Bootstrap) {
+        // Before the identity, without which this node yields to nobody.
+        (self.0.former_cluster_ids.lock()).clone_from(saved.former_cluster_ids());
+        let ClusterIdentity { number, is_settled } = saved.identity().unwrap_or_default();
         let flag = if is_settled { SETTLED } else { 0 };
         self.0
             .bits

@@ -179,7 +179,7 @@ impl Peer {
         let members = storage.region().peers.iter().map(|peer| peer.store_id);
         let bootstrap = Bootstrap::new(config.store, members, storage.bootstrap_state().clone());
         if config.region == FIRST_REGION {
-            config.identity.set(bootstrap.identity());
+            config.identity.follow(&bootstrap);
         }
         let raft = RaftNode::new(&config.raft(applied), storage)?;
         let seen = SeenLeadership {
@@ -258,11 +258,13 @@ impl Peer {
         self.parked = Parked::of(machine);
         self.memory_only.machine = Some(machine.clone());
         self.may_be_cold = Arc::clone(machine.cold_flag());
+        self.start_bootstrap();
         self.campaign_if_alone(now);
     }
 
-    fn campaign_if_alone(&mut self, now: Now) {
-        if self.is_alone() {
+    /// While the bootstrap is held back, the Regions of a restored backup must not serve either.
+    pub(crate) fn campaign_if_alone(&mut self, now: Now) {
+        if self.is_alone() && !self.bootstrap_gate().is_held() {
             self.raft.campaign().expect("a voter may campaign");
             self.observe(now);
         }
@@ -361,7 +363,7 @@ impl Peer {
         self.last_tick_ns = now.monotonic_ns;
         self.tick_clocks(now);
         if !self.is_admitted() {
-            self.bootstrap.tick();
+            self.tick_bootstrap(now);
             return;
         }
         self.tick_large_entry();

@@ -153,6 +153,7 @@ impl Peer {
             epoch: self.region().epoch,
             is_witness: self.storage().is_witness(),
             identity: self.config.identity.get(),
+            former_cluster_ids: self.bootstrap.former_cluster_ids().clone(),
             ..RaftMessage::default()
         }
     }

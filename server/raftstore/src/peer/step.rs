@@ -60,6 +60,7 @@ impl Peer {
         if let Some(why) = self.check_identity(&envelope) {
             return StepResult::Ignored(why);
         }
+        (self.bootstrap).learn_former_cluster_ids(&envelope.former_cluster_ids);
         let stepped = match (envelope.message.take(), envelope.log_end) {
             (None, Some(end)) => return self.step_log_end(&envelope, end, now),
             (None, None) => Err("without content"),

@@ -1,6 +1,5 @@
 //! Passes messages from other nodes on to the rest of this node, and stops the node if they reveal that it must not serve.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once};
 
 use node::services::{Shared, cache, pubsub};
@@ -22,8 +21,6 @@ pub(super) struct LinkHandler {
     shared: Arc<Shared>,
     links: Arc<StoreLinks>,
     identity: Identity,
-    /// This node is new and alone, and does not serve yet.
-    is_waiting: AtomicBool,
     /// Records the first report of an existing cluster.
     existing_cluster: Once,
 }
@@ -34,33 +31,25 @@ impl LinkHandler {
             shared: Arc::clone(shared),
             links: Arc::clone(links),
             identity: identity.clone(),
-            is_waiting: AtomicBool::new(identity.is_new_and_alone),
             existing_cluster: Once::new(),
         }
     }
 
-    /// On a new single node, gives a cluster that misses a member at this address the time to make contact.
-    pub(super) async fn wait_for_contact(&self) {
-        if self.identity.is_new_and_alone {
-            tokio::time::sleep(bootstrap_guard::WAIT_FOR_CONTACT).await;
-            self.is_waiting.store(false, Ordering::Relaxed);
-        }
+    fn bar_bootstrap(&self, by: StoreId, is_barred: bool) {
+        self.links
+            .with_router(FIRST_REGION, |router| router.bar_bootstrap(by, is_barred));
     }
 
     /// An empty initial member derives the cluster's id from its configuration. If the secret or an address has changed since the
     /// bootstrap, the members reject it, and only their answers show that the cluster exists.
     fn on_dial_while_empty(&self, store: StoreId, answer: DialAnswer) {
         let own = self.shared.store.id;
-        let bar = |by, is_barred| {
-            self.links
-                .with_router(FIRST_REGION, |router| router.bar_bootstrap(by, is_barred));
-        };
         let DialAnswer::Established(rejection) = answer else {
-            return bar(store, answer == DialAnswer::OtherSecret);
+            return self.bar_bootstrap(store, answer == DialAnswer::OtherSecret);
         };
         let is_removed = rejection != Rejection::Foreign;
         self.existing_cluster.call_once(|| {
-            bar(own, true);
+            self.bar_bootstrap(own, true);
             let reason = format!(
                 "node {store} belongs to an existing cluster, and the data directory of node {own} is empty. If node {own} has lost \
                  its data, send RAFT.NODE REMOVE {own} to a member: this node then joins as a new member. If it is an additional \
@@ -81,9 +70,9 @@ impl LinkHandler {
         next_start::refuse(
             &self.shared.store.config.load().dir,
             &format!(
-                "node {recovered} has run RAFT.RECOVER, and has replaced the cluster to which this node belonged. This node's data is \
-             untouched, and may contain writes that the recovery has lost. To add this machine to the recovered cluster, use an \
-             empty dir and --join host:port of node {recovered}"
+                "node {recovered} has run RAFT.RECOVER, or has joined a node that has. Its cluster has replaced the one to which this node \
+                 belonged. This node's data is untouched, and may contain writes that the recovery has lost. To add this machine to the \
+                 recovered cluster, use an empty dir and --join host:port of node {recovered}"
             ),
         )
     }
@@ -171,7 +160,7 @@ impl transport::Handler for LinkHandler {
     }
 
     fn has_recovered_from(&self, cluster_id: &[u8; 16]) -> bool {
-        self.identity.has_recovered_from(cluster_id)
+        (self.shared.store.cluster_identity).has_recovered_from(cluster_id)
     }
 
     fn cluster_identity(&self) -> Option<u64> {
@@ -193,21 +182,28 @@ impl transport::Handler for LinkHandler {
         }
     }
 
-    /// If a member without `join` or `cluster-peers` restarts without its disk, it would serve an empty cluster at a member's address. Only
-    /// the other nodes can reveal that. A node that already serves stops only if it has the member's id too, because RAFT.NODE ADD may name
-    /// the address of a running node.
+    /// A member without `join` or `cluster-peers` has restarted without its disk, and must not get RAFT.CLUSTER INIT. The node stops only if
+    /// it has the member's id too, because RAFT.NODE ADD and RAFT.CLUSTER JOIN name the address of a running node.
     fn mistaken(&self, by: StoreId, taken_for: StoreId) {
-        let has_same_id = self.identity.is_new_and_alone && taken_for == self.shared.store.id;
-        if has_same_id || self.is_waiting.load(Ordering::Relaxed) {
+        if !self.identity.is_new_and_alone {
+            return;
+        }
+        let store = &self.shared.store;
+        let record = || {
             let reason = format!(
                 "the data directory was empty when this node started, but node {by} of an existing cluster expects it to be \
                  member {taken_for}. If its data is lost, send RAFT.NODE REMOVE {taken_for} to that cluster, and start this node \
                  with --join HOST:PORT of a member"
             );
-            refuse_to_serve(&bootstrap_guard::record(
-                &self.shared.store.config.load().dir,
-                &reason,
-            ));
+            bootstrap_guard::record(&store.config.load().dir, &reason)
+        };
+        if taken_for == store.id {
+            refuse_to_serve(&record());
+        } else if store.cluster_identity.bootstrap_gate().wait().is_some() {
+            self.existing_cluster.call_once(|| {
+                self.bar_bootstrap(store.id, true);
+                tracing::warn!("{}", record());
+            });
         }
     }
 

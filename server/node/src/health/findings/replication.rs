@@ -23,6 +23,12 @@ pub(super) fn of_replication(shared: &Shared) -> Vec<Finding> {
             advice,
         )];
     }
+    if let Some(wait) = shared.store.cluster_identity.bootstrap_gate().wait() {
+        return vec![finding(
+            "This node is not part of a cluster yet, so reads and writes fail.",
+            &format!("The cause: {}.", wait.text),
+        )];
+    }
     let status = shared.regions.root().status();
     let mut found = Vec::new();
     for store in &status.foreign {

@@ -20,7 +20,6 @@ pub(super) fn of_safeguards(shared: &Shared) -> Vec<Finding> {
         of_sentinels,
         of_priority,
         of_databases,
-        of_bootstrap,
     ];
     checks.iter().filter_map(|check| check(shared)).collect()
 }
@@ -75,18 +74,6 @@ fn of_databases(shared: &Shared) -> Option<Finding> {
         finding(
             format!("There are keys in databases that this node's clients cannot select: {}.", list(&used)),
             "Restart the node with a higher value of databases. Then use the keys, or delete them with FLUSHDB.",
-        )
-    })
-}
-
-fn of_bootstrap(shared: &Shared) -> Option<Finding> {
-    let settings = shared.store.config.load();
-    let would_start_alone =
-        settings.allow_bootstrap && settings.join.is_empty() && settings.cluster_peers.len() <= 1;
-    (would_start_alone && shared.regions.root().status().members.list.len() > 1).then(|| {
-        finding(
-            "This node would start a second, empty cluster if it lost its disk while the other nodes are unreachable.",
-            "Add allow-bootstrap no to its configuration, and send it CONFIG SET allow-bootstrap no.",
         )
     })
 }

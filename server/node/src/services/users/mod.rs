@@ -143,7 +143,16 @@ pub fn are_recent(shared: &Arc<Shared>) -> bool {
 pub async fn confirm(shared: &Shared) -> CommandResult {
     let root = Target::Replica(Arc::clone(shared.regions.root()));
     let attempt = |leader| fetch(shared, leader);
-    Ok(shared.regions.retry_at_leader(&root, attempt).await?)
+    let confirmed = shared.regions.retry_at_leader(&root, attempt).await;
+    confirmed.or_else(|failure| ensure_bootstrapped(shared).and(Err(failure.into())))
+}
+
+/// Fails while this node is not part of a cluster. The error tells the operator what to do.
+pub fn ensure_bootstrapped(shared: &Shared) -> CommandResult {
+    match shared.store.cluster_identity.bootstrap_gate().wait() {
+        Some(wait) => Err(CommandError::reply(format!("CLUSTERDOWN {wait}"))),
+        None => Ok(()),
+    }
 }
 
 /// Makes the users current if they are not, and if the leader answers at once. Returns whether they are.

@@ -10,9 +10,10 @@ use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use node::region::failure::{Failure, Refusal, text};
 use node::services::clients::DataPause;
-use node::services::{AdminCall, Shared};
-use raftstore::Members;
+use node::services::{AdminCall, Shared, users};
+use raftstore::{BootstrapWait, Members};
 use storage::ids::{FIRST_REGION, StoreId};
+use storage::level;
 use storage::proto::command::{MemberAction, Request};
 use storage::proto::shard::Leaving;
 use storage::proto::shard::shard_command::Action;
@@ -31,6 +32,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long RAFT.NODE REMOVE waits for a node to leave all Regions. The removal goes on after that.
 const LEAVE_LIMIT: Duration = Duration::from_secs(30);
+
+/// How long RAFT.CLUSTER INIT waits for the new cluster's leader. The bootstrap goes on after that.
+const INIT_LIMIT: Duration = Duration::from_secs(15);
 
 /// RAFT.NODE ADD id host:port[@bus-port] [PROOF proof] | REMOVE id [DRYRUN [TEXT]]
 ///
@@ -112,6 +116,7 @@ async fn add(call: &AdminCall, address: StoreAddress) -> CommandResult<BytesMut>
             "ERR this node has no cluster-secret, without which no other node can join: set one, and restart",
         ));
     }
+    users::ensure_bootstrapped(&call.shared)?;
     introduce_this_node(call).await?;
     let store = change(call, MemberAction::AddLearner, address).await?;
     let members = call.shared.regions.root().members();
@@ -330,34 +335,84 @@ async fn join_another(call: &AdminCall, addresses: Vec<String>) -> CommandResult
     recover::restart(call, &NextStart::Join(joined)).inspect(|_| pause.keep())
 }
 
-fn init(call: &AdminCall, wanted: Option<&[u8]>) -> CommandResult<BytesMut> {
-    if call.shared.regions.root().members().list.len() > 1 {
+async fn init(call: &AdminCall, wanted: Option<&[u8]>) -> CommandResult<BytesMut> {
+    let shared = &call.shared;
+    let wait = shared.store.cluster_identity.bootstrap_gate().wait();
+    if wait.is_none() && shared.regions.root().members().list.len() > 1 {
         return Err(CommandError::reply("ERR Already cluster member"));
     }
-    let id = hex::encode(call.shared.store.cluster_id);
+    let id = hex::encode(shared.store.cluster_id);
     match wanted {
         Some(wanted) if wanted.len() != id.len() => Err(CommandError::reply(format!(
             "ERR cluster id must be {} characters",
             id.len()
         ))),
         Some(wanted) if !wanted.eq_ignore_ascii_case(id.as_bytes()) => Err(CommandError::reply(
-            format!("ERR this node already created a cluster at its first start, with the id {id}"),
+            format!("ERR this node chose the cluster id {id} at its first start"),
         )),
-        _ => encode(call, |out| out.simple(&format!("OK {id}"))),
+        _ => {
+            if let Some(wait) = wait {
+                bootstrap(call, &wait).await?;
+            }
+            encode(call, |out| out.simple(&format!("OK {id}")))
+        }
     }
+}
+
+/// Orders the bootstrap for which this node waits. Returns when the new cluster serves.
+async fn bootstrap(call: &AdminCall, wait: &BootstrapWait) -> CommandResult {
+    let (store, root) = (&call.shared.store, call.shared.regions.root());
+    if wait.is_barred {
+        return Err(CommandError::reply(format!(
+            "ERR this node cannot bootstrap a cluster: {}",
+            wait.text
+        )));
+    }
+    // An order must not linger until nodes appear, which may be much later, and after the loss of their disks.
+    let members = root.members();
+    let (all, running) = (members.list.len(), members.list.iter());
+    let running = running.filter(|it| store.reaches(it.store)).count();
+    if running <= all / 2 {
+        return Err(CommandError::reply(format!(
+            "ERR only {running} of the {all} nodes of cluster-peers answer: start a majority of them, and send the command again"
+        )));
+    }
+    tracing::warn!(
+        "RAFT.CLUSTER INIT by client {}: this node bootstraps a new cluster",
+        call.client_id
+    );
+    let gate = store.cluster_identity.bootstrap_gate();
+    gate.order();
+    // A single node raises its level a tick later. The next command may need that level.
+    let will_rise = || {
+        let (in_force, is_held) = (root.level(), store.config.load().hold_upgrade);
+        all == 1 && in_force < level::supported(level::NEWEST, in_force, is_held)
+    };
+    let serves = async {
+        while root.leader().is_none() || will_rise() || root.barrier().await.is_err() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    timeout(INIT_LIMIT, serves).await.map_err(|_| {
+        let cause = gate.wait().map(|wait| wait.text);
+        CommandError::reply(format!(
+            "UNCERTAIN this node is still trying to bootstrap a cluster: {}",
+            cause.as_deref().unwrap_or("there is no leader yet")
+        ))
+    })
 }
 
 /// RAFT.CLUSTER INIT [cluster-id] | JOIN host:port [host:port ...] | SET … | UNSET … | GET …
 ///
-/// A single node is a cluster from its first start, so INIT only returns the cluster's id, and cannot set another one. An empty single node
-/// may JOIN another cluster: that cluster gives it an id, and it restarts with an empty directory.
+/// INIT bootstraps a cluster if this node waits for that. It returns the cluster's id, and cannot set another one. An empty single node may
+/// JOIN another cluster: that cluster gives it an id, and it restarts with an empty directory.
 pub(super) async fn cluster(call: AdminCall) -> CommandResult<BytesMut> {
     let slices = call.slices();
     let mut args = Args::new(&slices);
     if args.flag("INIT") {
         let wanted = (!args.is_empty()).then(|| args.bytes()).transpose()?;
         args.finish()?;
-        init(&call, wanted)
+        init(&call, wanted).await
     } else if args.flag("JOIN") {
         let addresses = args.rest().iter().map(|text| address(text));
         join_another(&call, addresses.collect::<CommandResult<_>>()?).await

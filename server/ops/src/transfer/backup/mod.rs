@@ -26,6 +26,7 @@
 //! | `layers` | writes and merges the records of backups |
 //! | `lineage`, `survey` | which series are this cluster's; what the others and the gaps mean for an operator |
 //! | `claim` | keeps a copy of the cluster out of its series |
+//! | `earlier` | whether an empty node's cluster has backups already |
 //! | `shipper`, `place` | the thread that saves the log; the end of a series, and how a node's log continues it |
 //! | `log`, `layout`, `cutter` | a Region's entries; which Regions there are; one moment of all of them |
 //! | `remote_snapshot` | the checkpoint of a Region that this node lacks |
@@ -35,6 +36,7 @@
 
 mod claim;
 mod cutter;
+pub mod earlier;
 mod layers;
 mod layout;
 mod lineage;

@@ -1,5 +1,6 @@
-//! A majority bootstraps a second cluster while the other nodes are down. When those return, neither cluster may change the other's data,
-//! and only one may serve. At last the lost directories are found again, and the caller checks that the first cluster has everything.
+//! A majority is told to bootstrap a second cluster while the other nodes are down. When those return, neither cluster may change the
+//! other's data, and only one may serve. At last the lost directories are found again, and the caller checks that the first cluster has
+//! everything.
 
 use std::fs;
 
@@ -23,6 +24,7 @@ pub(super) fn run(site: &mut Site, random: &mut ChaCha8Rng) {
         fs::rename(node.dir(), node.dir().with_extension("lost")).expect("it is moved");
         node.start_again();
     }
+    site.node(lost[0]).init();
     let addresses = site.addresses();
     until("the second cluster serves", || {
         let all_serve = lost
