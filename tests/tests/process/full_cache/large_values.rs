@@ -135,6 +135,17 @@ fn in_a_sharded_cache() {
     });
     check_refusals(client);
     check_eviction(client);
+    assert_eq!(client.text(&["RPUSH", "a", &"x".repeat(13 * MB)]), "1");
+    for command in [
+        &["MULTI"][..],
+        &["INCR", "b"],
+        &["RPUSH", "a", &"x".repeat(2 * MB)],
+    ] {
+        client.text(command);
+    }
+    assert_too_large(&client.text(&["EXEC"]));
+    assert_eq!(client.text(&["EXISTS", "b"]), "0");
+    assert_others_stay(client);
 }
 
 #[test]

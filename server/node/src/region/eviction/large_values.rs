@@ -34,10 +34,19 @@ pub(crate) fn may_outgrow(
     properties: BatchProperties,
     request: &Request,
 ) -> bool {
+    exceeds_room(machine, request) && (properties.needs_memory || properties.runs_script)
+}
+
+#[inline]
+fn exceeds_room(machine: &Machine, request: &Request) -> bool {
     let uploaded_bytes = request.upload.as_ref().map_or(0, |it| it.offset);
     let most_bytes = uploaded_bytes + (request.commands.len() * rdb::MOST_COMPRESSION) as u64;
     most_bytes > machine.pressure().room_of_any_value()
-        && (properties.needs_memory || properties.runs_script)
+}
+
+/// Whether a cross-Region transaction would make a value too large. The keys of other Regions count as empty.
+pub(crate) fn is_too_large(machine: &Machine, request: &Request) -> bool {
+    exceeds_room(machine, request) && outgrows(machine, request).unwrap_or_else(unreadable)
 }
 
 /// Refuses a request that would make a value too large. A single script may also only read or delete, so it gets the returned lack instead.

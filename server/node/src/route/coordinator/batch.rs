@@ -26,6 +26,7 @@ use super::member::{Member, try_later};
 use super::node::{CoordinatorNode, result_of, step_request};
 use super::{Coordinator, MIN_GRANT_TIMEOUT, Running};
 use crate::region::batch::response_of;
+use crate::region::eviction::large_values;
 use crate::region::failure::{AGAIN, Failure, Refusal};
 use crate::route::sender::NodeView;
 use crate::route::{RouteResult, routed_command};
@@ -462,7 +463,18 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
             (Lack::Replicas, _) | (_, Lack::Nothing) => member.own_lack,
             _ => lack,
         });
-        let refusal = Refusal::of_lack(lack).filter(|_| member.needs_memory)?;
+        let is_too_large = |region: &RegionId| {
+            let own = self.node.machine(*region);
+            large_values::is_too_large(own.as_ref().unwrap_or(&self.machine), &member.request)
+        };
+        let is_cache = self.machine.pressure().room_of_any_value() < u64::MAX;
+        let refusal = match Refusal::of_lack(lack) {
+            _ if !member.needs_memory => return None,
+            None if is_cache && self.participants.keys().any(is_too_large) => {
+                Refusal::TooLargeToCache
+            }
+            refusal => refusal?,
+        };
         Some(Err(Failure::Refused(refusal)))
     }
 
