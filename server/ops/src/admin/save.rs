@@ -172,7 +172,7 @@ pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
         Err(error @ storage::Error::NoKeys) => {
             return Err(CommandError::reply(format!("LOADING {error}")));
         }
-        durable => durable?,
+        durable => Box::new(durable?),
     };
     // RAFT.SHARD ON may have come meanwhile. So check the checkpoint itself.
     refuse_if_sharded(dataset.shard().is_sharded())?;
@@ -187,7 +187,8 @@ pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
 
 /// A file to be written.
 pub(super) struct WholeSave {
-    pub(super) dataset: Dataset,
+    /// Boxed, because each copy on the way through the futures would take tens of kilobytes of stack.
+    pub(super) dataset: Box<Dataset>,
     pub(super) facts: SaveFacts,
     pub(super) dialect: Dialect,
     /// The count of key changes that the file includes.
