@@ -93,7 +93,8 @@ impl NewerFeature {
                 "Delete the keys of the type CMSk-TYPE on that server, or skip them with import-skip-unreadable yes"
             }
             Self::JsonPathCreation => {
-                "Set json-auto-create-deep-paths no on that server, once its clients create each object before they write into it"
+                "Set json-auto-create-deep-paths no on that server, once its clients create each object before they write into it. \
+                 The setting changes only with a restart"
             }
             Self::PathHashes => {
                 "Store the keys of the type pathhash in another type on that server"
