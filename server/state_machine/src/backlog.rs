@@ -17,6 +17,9 @@ use tokio::sync::Notify;
 /// The most bytes that a reader takes at once.
 const READ_BYTES: usize = 256 << 10;
 
+/// Replicas are disconnected when this node has received no writes for this long. An election takes less.
+const CUT_OFF_LIMIT: Duration = Duration::from_secs(5);
+
 const PING: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
 const GETACK: Bytes = Bytes::from_static(b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n");
 
@@ -38,6 +41,8 @@ struct BacklogStream {
     /// When a replica that can resume was last connected.
     needed: Option<Instant>,
     pinged: Instant,
+    /// When this node was last known to receive all writes.
+    current: Instant,
 }
 
 /// The effects of one entry.
@@ -130,18 +135,28 @@ impl Backlog {
         self.changed.notify_waiters();
     }
 
-    /// Called each second. Without a leader no PING is sent, so that replicas notice that their data grows old.
-    pub fn tick(&self, settings: Arc<Settings>, has_leader: bool, now: Instant) {
+    /// Called each second. Unless this node `is_current`, it sends no PING, and soon disconnects its replicas, so that they report a
+    /// broken link. They can resume later.
+    pub fn tick(&self, settings: Arc<Settings>, is_current: bool, now: Instant) {
         self.end_if(|stream| {
             let ttl = Duration::from_secs(settings.replication.backlog_ttl_seconds);
             let period = Duration::from_secs(settings.replication.ping_period_seconds);
             stream.settings = settings;
+            if is_current || stream.replicas.is_empty() {
+                stream.current = now;
+            } else if now - stream.current >= CUT_OFF_LIMIT {
+                tracing::warn!(
+                    "disconnecting the Redis replicas, because this node has lost its leader or its primary"
+                );
+                stream.replicas.clear();
+                stream.needed = Some(now);
+            }
             if stream.replicas.is_empty() {
                 return stream
                     .needed
                     .is_none_or(|needed| !ttl.is_zero() && now - needed >= ttl);
             }
-            if has_leader && now - stream.pinged >= period {
+            if is_current && now - stream.pinged >= period {
                 stream.pinged = now;
                 stream.push(LogIndex(0), PING);
             }
@@ -166,6 +181,7 @@ impl Backlog {
             replicas: BTreeMap::new(),
             needed: None,
             pinged: Instant::now(),
+            current: Instant::now(),
         });
         self.is_on.store(true, Ordering::Release);
         let sent = stream.end;
@@ -402,6 +418,22 @@ mod tests {
         let (backlog, reader) = with_entries(&["12345678"; 3]);
         assert_eq!(reader.take(), None);
         assert_eq!(backlog.facts().map(|facts| facts.kept), Some(16..24));
+    }
+
+    #[test]
+    fn a_node_that_stays_cut_off_disconnects_its_replicas_and_lets_them_resume() {
+        let (backlog, reader) = with_entries(&["aaa"]);
+        let start = Instant::now();
+        backlog.tick(settings(), true, start);
+        backlog.tick(settings(), false, start + CUT_OFF_LIMIT / 2);
+        assert_eq!(reader.take(), Some("aaa".into()));
+        backlog.tick(settings(), false, start + CUT_OFF_LIMIT);
+        assert_eq!(reader.take(), None);
+        assert!(
+            backlog
+                .resume(2, RedisReplica::default(), b"id", 3)
+                .is_some()
+        );
     }
 
     #[test]

@@ -18,6 +18,11 @@ impl Primary {
         self.copy > 0
     }
 
+    /// Whether RAFT.SWITCH BACK is under way. The record then names the replica that takes over, and no link runs.
+    pub fn is_switching_back(&self) -> bool {
+        self.handover.is_some_and(|handover| handover.is_back)
+    }
+
     /// Whether both name the same server, or belong to the same copy of a cluster.
     pub fn is_same_as(&self, other: &Self) -> bool {
         self.copy == other.copy

@@ -282,4 +282,10 @@ pub struct Report {
     /// the directive hold-upgrade
     #[prost(bool, tag = "22")]
     pub holds_upgrade: bool,
+    /// of the node's stream for Redis replicas, if it has one
+    #[prost(string, tag = "30")]
+    pub stream_id: ::prost::alloc::string::String,
+    /// the end of that stream, which includes the entry `applied_index`
+    #[prost(uint64, tag = "31")]
+    pub stream_offset: u64,
 }

@@ -208,6 +208,9 @@ pub struct StreamPosition {
     /// from level 15 on, if it is known
     #[prost(message, optional, tag = "4")]
     pub json_module: ::core::option::Option<JsonModule>,
+    /// from level 18 on: an operator has named the primary since, so it may have any other data
+    #[prost(bool, tag = "5")]
+    pub is_replaceable: bool,
 }
 /// The module that executes JSON commands on another server. The version is that of MODULE LIST: 20809 stands for 2.8.9.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -305,6 +308,9 @@ pub struct Handover {
     /// WRITERS-STOPPED for a Redis Cluster, which may forbid even a check of its fences
     #[prost(bool, tag = "4")]
     pub spares_cluster: bool,
+    /// From level 18 on: RAFT.SWITCH BACK. The record names the replica that takes over, and gets a position once that replica has all writes.
+    #[prost(bool, tag = "5")]
+    pub is_back: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -25,17 +25,13 @@ def follow(replica: Server, port: int) -> None:
     replica.wait_for("master_link_status", "up")
 
 
-def cut_over(old: Server, new: Server) -> None:
-    """As the manual says."""
+def cut_over(old: Server, new: Server, port: int | None = None) -> None:
+    """As the manual says. `port` is the one at which TinyKV reaches a new Redis, if that is not its usual one."""
     started = time.monotonic()
     if new.info("raft_role"):
         new.call("RAFT.SWITCH TIMEOUT 30000")
     else:
-        old.call("REPLICAOF 127.0.0.1 0")
-        offset = int(old.info("master_repl_offset"))
-        until("the offset", lambda: int(new.info("slave_repl_offset")) >= offset)
-        assert new.info("unexpected_error_replies") == "0"
-        new.call("REPLICAOF NO ONE")
+        old.call("RAFT.SWITCH BACK 127.0.0.1", port or new.port, "TIMEOUT", 30000)
     new.call("DEL nothing")
     print(f"the switch took {time.monotonic() - started:.3f} s")
     assert_holds(new, contents(old))
@@ -193,14 +189,15 @@ def test_tls_and_users_both_ways(servers: Servers, tmp_path: Path) -> None:
     node.call("REPLICAOF 127.0.0.1", ports[0])
     node.wait_for("master_link_error", "WRONGPASS")
     assert "mistaken" not in node.log.read_text()
+    for_cutover = "+info +pubsub|numsub +client|pause +client|unpause +replicaof %R~* +select +xinfo +xpending"
     for old, new, port in ((source, node, ports[0]), (node, source, ports[1])):
-        switching = "+info +pubsub|numsub +client|pause +client|unpause +replicaof" if old is source else ""
+        switching = for_cutover if old is source else ""
         old.call(f"ACL SETUSER mover on >secret +psync +replconf +ping {switching}")
         new.call("CONFIG SET masteruser mover masterauth secret")
         with Load([old]) as load:
             follow(new, port)
             load.go_on()
-            cut_over(old, new)
+            cut_over(old, new, ports[0])
 
 
 def test_redis_cli_reads_files_and_the_stream(servers: Servers, tmp_path: Path) -> None:

@@ -141,15 +141,19 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "raft.switch",
         "7.2.0",
-        "Ends REPLICAOF without losing a write, and leaves the primary read-only.",
+        "Takes over the writes of the primary, or passes them back to a replica, without losing one.",
     )
     .known_from(EXACT_LINK)
-    .complexity("O(1)")
+    .complexity("O(N) where N is the number of keys, vectors and pending stream entries")
     .arguments(&[
+        Argument::block("back", &[Argument::string("host"), Argument::integer("port")])
+            .after("BACK")
+            .optional(),
         Argument::integer("milliseconds")
             .after("TIMEOUT")
             .optional(),
         Argument::token("writers-stopped", "WRITERS-STOPPED").optional(),
+        Argument::token("skip-indexes", "SKIP-INDEXES").optional(),
     ]),
     Doc::new(
         "raft.transfer_leader",

@@ -221,19 +221,21 @@ fn state(shared: &Shared) -> Report {
                 }),
             }
         });
+    // In this order, so that the stream includes the entry.
+    let applied_index = root.status().applied_index.get();
+    let stream = root.backlog().facts();
     Report {
         zone: shared.store.config.load().zone.clone(),
         free_disk_bytes: shared.store.reserve.headroom_bytes(),
         is_ready_to_depart: shared.regions.is_ready_to_depart(),
         store_id: shared.store.id.get(),
-        applied_index: root.status().applied_index.get(),
+        applied_index,
         map_revision: root.shard().map().revision,
         regions: regions.collect(),
         is_importing: shared.imports.facts().current.is_some(),
-        redis_replicas: root
-            .backlog()
-            .facts()
-            .map_or(0, |stream| stream.replicas.len() as u64),
+        redis_replicas: stream.as_ref().map_or(0, |it| it.replicas.len() as u64),
+        stream_offset: stream.as_ref().map_or(0, |it| it.kept.end),
+        stream_id: stream.map(|it| it.id).unwrap_or_default(),
         ..Report::default()
     }
 }

@@ -134,6 +134,11 @@ impl Regions {
         self.with_target(region, ask).await
     }
 
+    /// Puts a replication entry into the log of a Region, from any node.
+    pub async fn log_in(&self, region: RegionId, request: Request) -> RouteResult {
+        self.send_internal(region, request).await
+    }
+
     /// The first slots of a batch that fit one move. Runs on another thread, because it waits for the lock.
     pub(super) async fn fit(
         &self,

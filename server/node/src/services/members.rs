@@ -233,7 +233,8 @@ fn is_lost(shared: &Shared, status: &Status, store: StoreId) -> bool {
     }
 }
 
-pub(super) fn is_linked(shared: &Shared, store: StoreId) -> bool {
+/// Whether this node has a working connection to `store`.
+pub fn is_linked(shared: &Shared, store: StoreId) -> bool {
     let links = shared.store.transport().map(|transport| transport.links());
     let mut links = links.iter().flatten();
     links.any(|link| link.store == store && link.connected)

@@ -1,5 +1,6 @@
 //! REPLICAOF: sets the Redis server that the whole cluster copies, or the Redis Cluster if it is sharded. The leaders then connect
-//! (`crate::transfer::replicaof`). RAFT.SWITCH ends the copy without losing a write.
+//! (`crate::transfer::replicaof`). RAFT.SWITCH ends the copy without losing a write, and RAFT.SWITCH BACK passes the writes
+//! to a replica of this cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use node::health::report::Reports;
 use node::region::failure::Failure;
 use node::services::{AdminCall, AdminCommand, Shared, link};
 use storage::ids::{FIRST_REGION, RegionId};
-use storage::level::{CLUSTER_COPIES, EXACT_LINK, REPLICATION};
+use storage::level::{CLUSTER_COPIES, EXACT_LINK, GUARDED_LINK, REPLICATION};
 use storage::proto::command::{PrimaryAction, ReplicationEntry};
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Address, Master, Source};
@@ -205,23 +206,35 @@ fn parse(host: &[u8], port: &[u8]) -> CommandResult<ReplicationEntry> {
             ..ReplicationEntry::default()
         });
     }
-    let port = parse_i64(port).and_then(|port| u16::try_from(port).ok());
-    let port = port.ok_or(CommandError::reply("ERR Invalid master port"))?;
-    if host.is_empty() || !host.iter().all(u8::is_ascii_graphic) {
-        return Err(CommandError::reply("ERR Invalid master host"));
-    }
+    let Address { host, port } = parse_address(host, port)?;
     let reported = Primary {
-        host: String::from_utf8_lossy(host).into_owned(),
-        port: port.into(),
+        host,
+        port,
         ..Primary::default()
     };
     Ok(entries::entry(PrimaryAction::Follow, reported))
 }
 
-/// RAFT.SWITCH [TIMEOUT milliseconds] [WRITERS-STOPPED]
+fn parse_address(host: &[u8], port: &[u8]) -> CommandResult<Address> {
+    let port = parse_i64(port).and_then(|port| u16::try_from(port).ok());
+    let port = port.ok_or(CommandError::reply("ERR Invalid master port"))?;
+    if host.is_empty() || !host.iter().all(u8::is_ascii_graphic) {
+        return Err(CommandError::reply("ERR Invalid master host"));
+    }
+    Ok(Address {
+        host: String::from_utf8_lossy(host).into_owned(),
+        port: port.into(),
+    })
+}
+
+/// RAFT.SWITCH [BACK host port] [TIMEOUT milliseconds] [WRITERS-STOPPED] [SKIP-INDEXES]
 async fn raft_switch(call: AdminCall) -> CommandResult<BytesMut> {
     let (shared, options) = (&call.shared, parse_switch_options(&call.slices())?);
-    shared.regions.require(EXACT_LINK, "switches").await?;
+    let (level, what) = match options.back_to {
+        Some(_) => (GUARDED_LINK, "switches back"),
+        None => (EXACT_LINK, "switches"),
+    };
+    shared.regions.require(level, what).await?;
     switch::run(shared, options).await?;
     let _ = timeout(SPREAD_LIMIT, until_all_know(shared)).await;
     answer::ok(&call)
@@ -232,10 +245,16 @@ fn parse_switch_options(args: &[&[u8]]) -> CommandResult<SwitchOptions> {
     let mut options = SwitchOptions {
         timeout: DEFAULT_PAUSE,
         writers_are_stopped: false,
+        skips_indexes: false,
+        back_to: None,
     };
     while !args.is_empty() {
         if args.flag("WRITERS-STOPPED") {
             options.writers_are_stopped = true;
+        } else if args.flag("SKIP-INDEXES") {
+            options.skips_indexes = true;
+        } else if args.remaining() > 2 && args.flag("BACK") {
+            options.back_to = Some(parse_address(args.bytes()?, args.bytes()?)?);
         } else if args.flag("TIMEOUT") && !args.is_empty() {
             let timeout_ms = args.int()?;
             if !(1..=MAX_PAUSE_MS).contains(&timeout_ms) {
@@ -247,7 +266,10 @@ fn parse_switch_options(args: &[&[u8]]) -> CommandResult<SwitchOptions> {
             return Err(CommandError::SYNTAX);
         }
     }
-    Ok(options)
+    match options.writers_are_stopped && options.back_to.is_some() {
+        true => Err(CommandError::SYNTAX),
+        false => Ok(options),
+    }
 }
 
 async fn until_all_know(shared: &Shared) -> CommandResult {

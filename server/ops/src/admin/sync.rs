@@ -15,16 +15,17 @@ use commands::number::parse_i64;
 use commands::spec::Flags;
 use keyspace::rdb::Dialect;
 use node::services::link::primary;
+use node::services::members::is_linked;
 use node::services::{AdminCall, AdminCommand, Shared};
 use resp::Writer;
 use state_machine::backlog::{BacklogReader, RedisReplica};
+use storage::ids::FIRST_REGION;
 use storage::proto::store::LinkState;
 
 use super::answer::now;
 use super::save::{WholeSave, on_thread, prepare, refuse_if_sharded};
 use super::{ANY_TIME, row};
-use crate::cluster::identity::random_hex;
-use crate::transfer::replicaof::{READS_REDIS_8, own_capability};
+use crate::transfer::replicaof::{NO_PORT, READS_REDIS_8, origin, own_capability};
 
 /// REPLCONF, SYNC and PSYNC.
 pub static COMMANDS: &[AdminCommand] = &[
@@ -113,6 +114,19 @@ fn sync(call: &AdminCall, args: &mut Args<'_>, _: &mut Writer<'_>) -> CommandRes
     Ok(())
 }
 
+/// Whether this node still receives all writes for its replicas. A cluster that a switch has made read-only has none to miss.
+pub(super) fn is_current(shared: &Shared) -> bool {
+    let is_fed = shared.link.seen(FIRST_REGION).is_none_or(|seen| {
+        let link = seen.primary;
+        link.state() == LinkState::Up || link.port == u32::from(NO_PORT) || link.is_switching_back()
+    });
+    // A node without a vote starts no election, so it remembers a leader that it has lost.
+    let is_reached = |leader| leader == shared.store.id || is_linked(shared, leader);
+    is_fed
+        && !shared.regions.was_removed()
+        && shared.regions.root().leader().is_some_and(is_reached)
+}
+
 /// What a replica gets, in this order.
 pub struct SyncTransfer {
     /// The reply, up to the length of the file.
@@ -125,6 +139,13 @@ pub struct SyncTransfer {
 
 /// Prepares the answer to SYNC or PSYNC, which may take as long as SAVE.
 pub async fn begin(shared: &Arc<Shared>, client: &Client) -> CommandResult<SyncTransfer> {
+    // Without a quorum this node gets no writes, and its replica must not report a healthy link.
+    shared.regions.catch_up().await.map_err(|failure| {
+        CommandError::reply(format!(
+            "NOMASTERLINK Can't SYNC while this node is not connected with a majority of its cluster. Replicate from another node ({})",
+            CommandError::from(failure)
+        ))
+    })?;
     let (options, backlog) = (
         client.replica.lock().clone(),
         shared.regions.root().backlog(),
@@ -150,7 +171,9 @@ pub async fn begin(shared: &Arc<Shared>, client: &Client) -> CommandResult<SyncT
             .fetch_add(1, Ordering::Relaxed);
     }
     counters.full_syncs.fetch_add(1, Ordering::Relaxed);
-    let new_id = random_hex().map_err(|error| CommandError::reply(format!("ERR {error}")))?;
+    let identity = shared.regions.root().status().identity;
+    let new_id = origin::new_stream_id(identity)
+        .map_err(|error| CommandError::reply(format!("ERR {error}")))?;
     let mut position = (new_id.clone(), 0);
     // Before the checkpoint, so that every entry is in the file or in the stream.
     let stream = (!options.file_only)

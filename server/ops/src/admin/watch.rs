@@ -65,10 +65,9 @@ async fn check_each_second(shared: &Shared, dataset_bytes: &Cell<u64>) -> ! {
     let (stats, mut lookups) = (&shared.store.stats, Lookups::default());
     loop {
         beat::next(Duration::from_secs(1)).await;
-        let has_leader = shared.regions.root().leader().is_some();
         shared.regions.root().backlog().tick(
             shared.store.config.snapshot(),
-            has_leader,
+            super::sync::is_current(shared),
             Instant::now(),
         );
         stats.hot.advance(Instant::now());

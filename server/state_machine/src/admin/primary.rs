@@ -13,6 +13,10 @@
 //! In a sharded cluster each Region has a link to one master of a Redis Cluster. A shard command begins the copy, and the Root ends it for
 //! all Regions. A write to a slot of another Region fails.
 //!
+//! A handover of RAFT.SWITCH ends with `FinishHandover`, after which this cluster accepts writes, or with `ForgetHandover`, after which the
+//! other server does. For RAFT.SWITCH BACK, `BeginHandover` comes twice: it makes the cluster read-only, and then records the position
+//! at which the other server has all writes.
+//!
 //! The reply is 1, or 0 for an ignored entry, or the first error of the entry's commands.
 
 use base::notify::pubsub::Space;
@@ -23,7 +27,7 @@ use commands::number::parse_usize;
 use commands::traits::ItemFailure;
 use resp::{Protocol, Writer};
 use storage::ids::DbIndex;
-use storage::level::{EXACT_LINK, Level, PARTIAL_FAILURES};
+use storage::level::{EXACT_LINK, GUARDED_LINK, Level, PARTIAL_FAILURES};
 use storage::proto::command::{PrimaryAction, ReplicationEntry, Request};
 use storage::proto::store::{Handover, LinkState, Primary};
 use storage::shard::slot_of;
@@ -172,6 +176,14 @@ impl Failures {
     }
 }
 
+/// Whether a replication entry makes a writable cluster read-only.
+fn begins(action: PrimaryAction, reported: &Primary) -> bool {
+    match action {
+        PrimaryAction::BeginHandover => reported.is_switching_back() && reported.position.is_none(),
+        _ => action == PrimaryAction::Follow,
+    }
+}
+
 /// Whether a replication entry takes effect.
 fn counts(
     action: PrimaryAction,
@@ -180,19 +192,23 @@ fn counts(
     level: Level,
 ) -> bool {
     let Some(known) = known else {
-        return action == PrimaryAction::Follow;
+        return begins(action, reported);
     };
     let is_same = known.is_same_as(reported);
     let is_stopped = level >= EXACT_LINK && known.is_stopped();
     let id = |primary: &Primary| primary.handover.map(|handover| handover.id);
     match action {
-        PrimaryAction::Follow => !is_same || is_stopped,
+        PrimaryAction::Follow => !is_same || is_stopped || known.is_switching_back(),
         PrimaryAction::Leave => true,
         PrimaryAction::Connect | PrimaryAction::Disconnect => is_same && !is_stopped,
         PrimaryAction::Copy | PrimaryAction::Switch | PrimaryAction::Stream => {
             (known.link, known.entries) == (reported.link, reported.entries) && !is_stopped
         }
         PrimaryAction::Stop => known.link == reported.link,
+        PrimaryAction::BeginHandover if reported.is_switching_back() => {
+            known.handover == reported.handover && reported.position.is_some()
+        }
+        PrimaryAction::GiveUpHandover if reported.is_switching_back() => id(known) == id(reported),
         PrimaryAction::BeginHandover => is_same && !is_stopped && known.handover.is_none(),
         // A handover that was given up no longer equals the one in the entry.
         PrimaryAction::FinishHandover => known.handover == reported.handover && !is_stopped,
@@ -227,7 +243,7 @@ impl Execution<'_, '_> {
             self.txn.dataset().primary(),
         );
         let is_sharded = self.txn.dataset().shard().is_sharded();
-        let counts = !(is_sharded && entry.action() == PrimaryAction::Follow)
+        let counts = !(is_sharded && begins(entry.action(), &reported))
             && counts(entry.action(), &reported, known, self.txn.level());
         if counts {
             let known = known.cloned().unwrap_or_default();
@@ -255,7 +271,14 @@ impl Execution<'_, '_> {
                 self.txn.leave_primary();
                 return Ok(None);
             }
-            PrimaryAction::Follow | PrimaryAction::Connect | PrimaryAction::Disconnect => {
+            PrimaryAction::Follow => {
+                known = self.end_link(reported, known);
+                if let Some(position) = &mut known.position {
+                    position.is_replaceable = self.txn.level() >= GUARDED_LINK;
+                }
+            }
+            PrimaryAction::Connect | PrimaryAction::Disconnect if known.is_switching_back() => {}
+            PrimaryAction::Connect | PrimaryAction::Disconnect => {
                 known = self.end_link(reported, known);
             }
             PrimaryAction::Stop => {
@@ -265,12 +288,20 @@ impl Execution<'_, '_> {
             PrimaryAction::Copy | PrimaryAction::Switch | PrimaryAction::Stream => {
                 known = self.take_data(request, entry, reported, known)?;
             }
+            PrimaryAction::BeginHandover if reported.is_switching_back() => known = reported,
             PrimaryAction::BeginHandover => known.handover = reported.handover,
             PrimaryAction::GiveUpHandover => {
                 known.handover = reported.handover.map(|handover| Handover {
                     is_given_up: true,
                     ..handover
                 });
+            }
+            // Port 0 names no server, so the cluster stays read-only and keeps its data.
+            PrimaryAction::ForgetHandover if known.is_switching_back() => {
+                known = Primary {
+                    host: known.host,
+                    ..Primary::default()
+                };
             }
             PrimaryAction::ForgetHandover => known.handover = None,
             PrimaryAction::Functions => drop(self.run_replicated(request, DbIndex(0), false)?),
@@ -285,9 +316,10 @@ impl Execution<'_, '_> {
             // The last replication entry may be partly executed, so no position describes the data.
             (known.position, known.failed_commands) = (None, 0);
         }
+        let keeps_handover = known.is_same_as(&reported) && !known.is_switching_back();
         Primary {
             term: self.txn.dataset().apply_state().applied_term,
-            handover: known.handover.filter(|_| known.is_same_as(&reported)),
+            handover: known.handover.filter(|_| keeps_handover),
             position: known.position,
             heard_ms: known.heard_ms,
             failed_commands: known.failed_commands,

@@ -1,12 +1,15 @@
 //! REPLICAOF and RAFT.SWITCH against an imitation of Redis, which sends and refuses what a test wants.
 
+mod back;
 mod cluster;
 mod json;
 mod newer_servers;
+mod origin;
 mod primary;
 mod stops;
 mod streams;
 mod switch;
+mod verify;
 
 use std::sync::Arc;
 

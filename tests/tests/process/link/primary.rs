@@ -11,6 +11,8 @@ use tests::process::until;
 
 const STREAM_ID: &str = "0123456789012345678901234567890123456789";
 
+type Replies = Vec<(&'static str, Vec<u8>)>;
+
 #[derive(Default)]
 pub(super) struct State {
     /// The first nine bytes of the RDB file. `None`: those of Redis 7.0.
@@ -21,6 +23,12 @@ pub(super) struct State {
     pub(super) records: Vec<u8>,
     /// Commands that begin like this get an error.
     pub(super) refuses: Vec<&'static str>,
+    /// Commands that begin like this get this reply, and have no effect. An empty reply closes the connection.
+    pub(super) replies: Replies,
+    /// These become [`Self::replies`] after a command that begins like this.
+    pub(super) replies_after: Option<(&'static str, Replies)>,
+    /// The replication id. `None`: the usual one.
+    pub(super) stream_id: Option<&'static str>,
     /// At a command that begins like this, a write gets in first. Replicas get it at [`Primary::deliver`].
     pub(super) writes_at: Option<&'static str>,
     /// The lines of INFO modules.
@@ -134,6 +142,9 @@ fn serve(mut socket: &TcpStream, state: &Mutex<State>) -> io::Result<()> {
         let command = words.collect::<io::Result<Vec<_>>>()?.join(" ");
         let mut state = state.lock();
         let reply = state.answer(&command, socket)?;
+        if let Some((_, replies)) = state.replies_after.take_if(|it| command.starts_with(it.0)) {
+            state.replies = replies;
+        }
         socket.write_all(&reply)?;
     }
     Ok(())
@@ -152,6 +163,12 @@ impl State {
         self.heard.push(command.to_owned());
         if self.refuses.iter().any(|start| command.starts_with(start)) {
             return Ok(b"-ERR unknown command\r\n".to_vec());
+        }
+        if let Some((_, reply)) = self.replies.iter().find(|it| command.starts_with(it.0)) {
+            if reply.is_empty() {
+                socket.shutdown(Shutdown::Both)?;
+            }
+            return Ok(reply.clone());
         }
         let writes = self.writes_at.take_if(|start| command.starts_with(*start));
         if writes.is_some() {
@@ -196,20 +213,21 @@ impl State {
 
     fn attach(&mut self, command: &str, mut socket: &TcpStream) -> io::Result<Vec<u8>> {
         self.replicas.push(socket.try_clone()?);
-        if let Some(next) = command.strip_prefix(&format!("PSYNC {STREAM_ID} ")) {
+        let id = self.stream_id.unwrap_or(STREAM_ID);
+        if let Some(next) = command.strip_prefix(&format!("PSYNC {id} ")) {
             let from = next.parse::<usize>().expect("an offset") - 1;
             return Ok([b"+CONTINUE\r\n", &self.stream[from..self.delivered]].concat());
         }
         let offset = self.delivered.to_string();
         let mut file = self.header.unwrap_or("REDIS0010").as_bytes().to_vec();
-        for (name, value) in [("repl-id", STREAM_ID), ("repl-offset", &offset)] {
+        for (name, value) in [("repl-id", id), ("repl-offset", &offset)] {
             file.extend([vec![0xfa], rdb_string(name), rdb_string(value)].concat());
         }
         // A checksum of zero is not checked.
         file.extend([&self.records[..], &[0xff], &[0; 8]].concat());
         let head = match command {
             "SYNC" => format!("${}\r\n", file.len()),
-            _ => format!("+FULLRESYNC {STREAM_ID} {offset}\r\n${}\r\n", file.len()),
+            _ => format!("+FULLRESYNC {id} {offset}\r\n${}\r\n", file.len()),
         };
         if self.needs_version.is_some() {
             socket.write_all(&[head.as_bytes(), &file[..9]].concat())?;
@@ -225,14 +243,15 @@ impl State {
             false => "master",
         };
         let text = format!(
-            "role:{role}\r\nslave_read_only:{}\r\nmaster_replid:{STREAM_ID}\r\nmaster_repl_offset:{}\r\n",
+            "role:{role}\r\nslave_read_only:{}\r\nmaster_replid:{}\r\nmaster_repl_offset:{}\r\n",
             u8::from(!self.takes_writes_as_replica),
+            self.stream_id.unwrap_or(STREAM_ID),
             self.stream.len()
         );
         bulk(text.as_bytes())
     }
 }
 
-fn bulk(bytes: &[u8]) -> Vec<u8> {
+pub(super) fn bulk(bytes: &[u8]) -> Vec<u8> {
     [format!("${}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat()
 }

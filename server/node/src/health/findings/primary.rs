@@ -17,6 +17,12 @@ pub(super) fn of_primary(shared: &Shared) -> Vec<Finding> {
 fn of_switch(seen: &LinkSnapshot) -> Option<Finding> {
     let source = name_of(&seen.primary);
     seen.has_broken_switch().then(|| {
+        if seen.primary.is_switching_back() {
+            return finding(
+                format!("RAFT.SWITCH BACK was interrupted, and this cluster is read-only until {source} confirms that it has all writes."),
+                "The leader then makes it writable. If it is lost, or has lost its data, shut it down and send REPLICAOF NO ONE here.",
+            );
+        }
         finding(
             format!("RAFT.SWITCH was interrupted, and may have left {source} read-only."),
             &format!(

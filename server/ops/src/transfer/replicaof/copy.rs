@@ -1,6 +1,6 @@
 //! A full sync. The RDB file goes from the socket into the staging databases, as in an import. Clients read the old data until the file's
 //! checksum is verified. Then one replication entry switches keys and functions over. An unsupported key or library makes the
-//! copy [`Stuck`] before that.
+//! copy [`Stuck`] before that, and so does a primary that has been [replaced](origin).
 
 use std::io::{BufRead, Read};
 use std::time::{Duration, Instant};
@@ -11,13 +11,14 @@ use commands::number::parse_i64;
 use keyspace::rdb::file::{FileError, FilePart, FileReader};
 use os::outbound::Outbound;
 use storage::ids::DB_COUNT;
+use storage::level::GUARDED_LINK;
 use storage::proto::command::PrimaryAction;
 use storage::proto::store::{JsonModule, Primary, StreamPosition};
 use tokio::sync::mpsc;
 
 use super::entries::EntryProposer;
 use super::functions::Functions;
-use super::{Stuck, UNKNOWN_STREAM, json};
+use super::{Stuck, UNKNOWN_STREAM, json, origin};
 use crate::transfer::import::feed::ImportReader;
 use crate::transfer::import::{BATCHES_AHEAD, ImportBatch, batches_under_way};
 
@@ -32,15 +33,17 @@ pub(super) struct CopyError;
 #[derive(Default)]
 struct Extras {
     functions: Functions,
+    keys: u64,
     /// The start of the stream, as far as the file records it. A primary that is itself a replica sends no SELECT first.
     position: StreamPosition,
 }
 
 /// Receives the RDB file for `position`, which is `None` after SYNC. Returns the position at which the stream begins.
-/// `ask_indexes` returns the commands that create the primary's search indexes.
+/// `old` is the position of the present data. `ask_indexes` returns the commands that create the primary's search indexes.
 pub(super) fn run(
     server: &mut Outbound<'_>,
     entries: &mut EntryProposer<'_>,
+    old: Option<StreamPosition>,
     position: Option<StreamPosition>,
     ask_indexes: impl FnOnce() -> anyhow::Result<super::indexes::Batches>,
 ) -> anyhow::Result<StreamPosition> {
@@ -103,6 +106,10 @@ pub(super) fn run(
         json_module: extras.position.json_module,
         ..position.unwrap_or(extras.position)
     };
+    if let Some(old) = old.filter(|it| !it.is_replaceable && entries.level() >= GUARDED_LINK) {
+        let old_keys = entries.region.memory().stats().keys.iter().sum();
+        origin::check((&old.id, old_keys), (&position.id, extras.keys))?;
+    }
     let reported = Primary {
         position: Some(json::for_entry(&position, entries.level())),
         ..Primary::default()
@@ -136,6 +143,7 @@ fn read(file: impl BufRead, mut feed: ImportReader) -> anyhow::Result<Extras> {
     }
     let received = feed.end().map_err(Stuck::at)?;
     tracing::info!("REPLICAOF: {} keys received", received.keys);
+    extras.keys = received.keys;
     Ok(extras)
 }
 

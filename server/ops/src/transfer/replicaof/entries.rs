@@ -4,10 +4,12 @@ use std::collections::VecDeque;
 
 use anyhow::{Context, bail, ensure};
 use bytes::{Bytes, BytesMut};
+use commands::error::CommandError;
 use node::region::{Region, ResponseFuture};
 use node::services::Shared;
 use state_machine::framing;
-use storage::level::{BOUNDED_COMMANDS, EXACT_LINK, Level, REPLICATION};
+use storage::ids::RegionId;
+use storage::level::{BOUNDED_COMMANDS, CLUSTER_COPIES, EXACT_LINK, Level, REPLICATION};
 use storage::proto::command::{PrimaryAction, RaftCmdResponse, ReplicationEntry, Request};
 use storage::proto::store::{Primary, StreamPosition};
 
@@ -191,6 +193,36 @@ impl<'a> EntryProposer<'a> {
         let answer = self.region.propose(request);
         self.under_way.push_back(answer);
     }
+}
+
+/// Executes commands in a Region that copies `primary`, apart from its stream. They begin in database 0. Any node may call this.
+pub(super) async fn execute(
+    shared: &Shared,
+    primary: &Primary,
+    region: RegionId,
+    commands: BytesMut,
+) -> anyhow::Result<()> {
+    let request = Request {
+        region: if primary.is_of_cluster() {
+            region.get()
+        } else {
+            0
+        },
+        commands: commands.freeze(),
+        takes_long: true,
+        needs_level: CLUSTER_COPIES.0,
+        primary: Some(Box::new(entry(PrimaryAction::Functions, primary.name()))),
+        ..Request::default()
+    };
+    let response = shared.regions.log_in(region, request).await;
+    let reply = response.map_err(CommandError::from)?.replies;
+    ensure!(reply != ":0\r\n", "another command has changed the link");
+    ensure!(
+        reply == ":1\r\n",
+        "{}",
+        reply.trim_ascii_end().escape_ascii()
+    );
+    Ok(())
 }
 
 /// A replication entry with what it reports of the primary.

@@ -142,13 +142,17 @@ impl<'a> Fences<'a> {
 
     /// Each master's replication position, with its Region.
     pub(super) fn standings(&mut self) -> anyhow::Result<Vec<(RegionId, ReplicationInfo)>> {
-        let masters = self
-            .servers
-            .iter_mut()
-            .filter_map(|it| Some((it.region?, &mut it.source)));
-        masters
+        self.sources()
             .map(|(region, it)| Ok((region, it.standing()?)))
             .collect()
+    }
+
+    /// The connection to each master, with its Region.
+    pub(super) fn sources(
+        &mut self,
+    ) -> impl Iterator<Item = (RegionId, &mut PrimaryConnection<'a>)> {
+        let servers = self.servers.iter_mut();
+        servers.filter_map(|it| Some((it.region?, &mut it.source)))
     }
 
     /// Commands that load the functions of all masters.

@@ -3,16 +3,14 @@
 //! A standalone server sends its libraries in its RDB file and its stream. In a Redis Cluster each master has its own set, but a sharded
 //! cluster has only one, in the Root. So the masters' libraries are fetched when the copy begins, and again during the switch.
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, anyhow};
 use bytes::BytesMut;
-use commands::error::CommandError;
 use node::services::Shared;
 use state_machine::{Call, framing};
-use storage::level::CLUSTER_COPIES;
-use storage::proto::command::{PrimaryAction, Request};
+use storage::ids::FIRST_REGION;
 use storage::proto::store::Primary;
 
-use super::entries::entry;
+use super::entries;
 use super::precheck::Precheck;
 
 #[derive(Default)]
@@ -70,20 +68,6 @@ pub(crate) async fn replace(shared: &Shared, copy: u64, commands: BytesMut) -> a
         copy,
         ..Primary::default()
     };
-    let request = Request {
-        region: shared.regions.root().id().get(),
-        commands: commands.freeze(),
-        needs_level: CLUSTER_COPIES.0,
-        primary: Some(Box::new(entry(PrimaryAction::Functions, reported))),
-        ..Request::default()
-    };
-    let response = shared.regions.log(request).await;
-    let reply = response.map_err(CommandError::from)?.replies;
-    ensure!(reply != ":0\r\n", "another command has changed the link");
-    ensure!(
-        reply == ":1\r\n",
-        "the functions are not copied: {}",
-        reply.trim_ascii_end().escape_ascii()
-    );
-    Ok(())
+    let executed = entries::execute(shared, &reported, FIRST_REGION, commands).await;
+    executed.context("the functions are not copied")
 }

@@ -16,10 +16,14 @@
 //! | `json` | detects the primary's JSON module |
 //! | `functions`, `indexes` | copy the source's function libraries and search indexes |
 //! | `switch`, `fence`, `fences` | RAFT.SWITCH; how it stops the source's writers |
+//! | `verify` | finds and copies what the source has not replicated, for RAFT.SWITCH |
+//! | `back` | RAFT.SWITCH BACK |
+//! | `origin` | notices that the source has been replaced |
 //! | `source` | sends commands to one server, on a second connection |
 //! | `cluster`, `nodes` | the nodes of a Redis Cluster; one reply to CLUSTER NODES |
 //! | `locator` | tracks a master through failovers, and detects slot migrations |
 
+mod back;
 pub(crate) mod cluster;
 mod copy;
 pub(crate) mod entries;
@@ -31,10 +35,12 @@ mod json;
 mod locator;
 pub(crate) mod login;
 pub(crate) mod nodes;
+pub(crate) mod origin;
 mod precheck;
 pub(crate) mod source;
 mod stream;
 pub(crate) mod switch;
+mod verify;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -72,7 +78,7 @@ const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(64);
 const UNKNOWN_STREAM: &str = "0000000000000000000000000000000000000000";
 
 /// No server listens on this port. REPLICAOF with it makes a server read-only, and leaves its data alone.
-const NO_PORT: u16 = 0;
+pub(crate) const NO_PORT: u16 = 0;
 
 /// The primary has sent something that TinyKV cannot execute. A new connection would fail at the same place.
 #[derive(Debug, thiserror::Error)]
@@ -162,6 +168,7 @@ fn leads(shared: &Shared, region: &Region) -> bool {
 fn is_due(shared: &Shared, region: &Region, primary: &Primary) -> bool {
     leads(shared, region)
         && !primary.is_stopped()
+        && !primary.is_switching_back()
         && (!primary.is_of_cluster() || master_of(shared, region, primary).is_some())
 }
 
@@ -270,13 +277,15 @@ fn run_link(
     };
     let reached = entries.connect()?;
     json::check_path_creation(&mut server, json_module)?;
-    let mut position = match ask_for_stream(&mut server, reached)? {
+    let mut position = match ask_for_stream(&mut server, reached.clone())? {
         SyncStart::Resume(position) => position,
         SyncStart::Copy(position) => {
             tracing::info!("REPLICAOF {host} {port}: copying all data");
-            copy::run(&mut server, entries, position, ask_indexes).context(copy::CopyError)?
+            copy::run(&mut server, entries, reached, position, ask_indexes)
+                .context(copy::CopyError)?
         }
     };
+    position.is_replaceable = false;
     position.json_module = json_module.or(position.json_module);
     tracing::info!(
         "REPLICAOF {host} {port}: following from offset {}",

@@ -1,12 +1,14 @@
 //! Sends commands to one server of the source, on a connection apart from the link. Every call blocks.
 
+use std::io::BufRead;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
+use bytes::{Bytes, BytesMut};
 use keyspace::rdb;
 use node::services::Shared;
 use os::outbound::Outbound;
-use resp::Frame;
+use resp::{Frame, FrameDecoder};
 use storage::level;
 use storage::proto::shard::Address;
 
@@ -19,6 +21,12 @@ const NODE_REPLY_LIMIT: Duration = Duration::from_secs(2);
 
 /// A longer reply is an error. FUNCTION DUMP has the longest.
 const MAX_REPLY_BYTES: usize = 64 << 20;
+
+/// The same for all replies to a pipeline. DUMP has the longest.
+const MAX_PIPELINE_REPLY_BYTES: usize = 1 << 30;
+
+/// A command with its arguments.
+pub(super) type Command = Vec<Bytes>;
 
 /// Counts the Sentinels that watch a server: each of them subscribes to this channel there.
 pub(crate) const COUNT_SENTINELS: &[&str] = &["PUBSUB", "NUMSUB", "__sentinel__:hello"];
@@ -47,6 +55,10 @@ impl Refused {
     pub(super) fn is_of_plain_server(&self) -> bool {
         self.error.contains("cluster support disabled")
     }
+
+    pub(super) fn is_of_cluster_mode(&self) -> bool {
+        self.error.contains("in cluster mode")
+    }
 }
 
 /// The server's INFO replication.
@@ -73,6 +85,14 @@ impl<'a> PrimaryConnection<'a> {
             name: "the primary".to_owned(),
             reply_limit: REPLY_LIMIT,
             connection: None,
+        }
+    }
+
+    /// A replica of this cluster.
+    pub(super) fn of_replica(shared: &'a Shared, address: Address) -> Self {
+        Self {
+            name: format!("{} {}", address.host, address.port),
+            ..Self::plain(shared, address)
         }
     }
 
@@ -151,31 +171,99 @@ impl<'a> PrimaryConnection<'a> {
 
     /// An error reply becomes [`Refused`], with `advice`.
     pub(super) fn ask(&mut self, args: &[&str], advice: &'static str) -> anyhow::Result<Frame> {
-        let (server, command) = (self.name.clone(), args.join(" "));
-        let reply = self.exchange(args);
-        let reply = reply.with_context(|| format!("{server} does not answer {command}"))?;
-        if reply.is_error() {
-            let error = reply.as_str().unwrap_or_default().trim_end().to_owned();
-            return Err(anyhow!(Refused {
-                server,
+        let command = args.join(" ");
+        let reply = self.with_connection(|server| server.exchange(args, MAX_REPLY_BYTES));
+        let reply = reply.with_context(|| format!("{} does not answer {command}", self.name))?;
+        self.accepted(command, reply, advice)
+    }
+
+    /// Like [`Self::ask`], for a pipeline of reads in database `db`. The reply about a stream that has expired is null.
+    pub(super) fn read_all(
+        &mut self,
+        db: u32,
+        commands: &[Command],
+        advice: &'static str,
+    ) -> anyhow::Result<Vec<Frame>> {
+        let select = |db: u32| vec![Bytes::from("SELECT"), db.to_string().into()];
+        let (enter, leave) = ((db > 0).then(|| select(db)), (db > 0).then(|| select(0)));
+        let sent = Vec::from_iter(enter.iter().chain(commands).chain(&leave));
+        let replies = self.with_connection(|server| exchange_all(server, &sent));
+        let replies = replies.with_context(|| format!("{} does not answer", self.name))?;
+        let checked = sent
+            .iter()
+            .zip(replies)
+            .map(|(command, reply)| match reply {
+                Frame::Error(text) if is_of_missing_stream(&text) => Ok(Frame::Null),
+                _ => self.accepted(command[0].escape_ascii().to_string(), reply, advice),
+            });
+        let checked = checked.collect::<anyhow::Result<Vec<_>>>()?.into_iter();
+        Ok(checked
+            .skip(enter.iter().len())
+            .take(commands.len())
+            .collect())
+    }
+
+    fn accepted(
+        &self,
+        command: String,
+        reply: Frame,
+        advice: &'static str,
+    ) -> anyhow::Result<Frame> {
+        ensure!(
+            !reply.is_error(),
+            Refused {
+                server: self.name.clone(),
                 command,
-                error,
+                error: reply.as_str().unwrap_or_default().trim_end().to_owned(),
                 advice
-            }));
-        }
+            }
+        );
         Ok(reply)
     }
 
-    fn exchange(&mut self, args: &[&str]) -> anyhow::Result<Frame> {
+    fn with_connection<T>(
+        &mut self,
+        exchange: impl FnOnce(&mut Outbound<'static>) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
         let address = (self.address.host.as_str(), self.address.port.try_into()?);
         let mut server = match self.connection.take() {
             Some(server) => server,
             None => login::connect(self.shared, address, self.reply_limit, &|| true)?,
         };
-        let reply = server.exchange(args, MAX_REPLY_BYTES)?;
+        let reply = exchange(&mut server)?;
         self.connection = Some(server);
         Ok(reply)
     }
+}
+
+fn exchange_all(server: &mut Outbound<'_>, commands: &[&Command]) -> anyhow::Result<Vec<Frame>> {
+    let mut request = BytesMut::new();
+    for command in commands {
+        resp::encode_command(command, &mut request);
+    }
+    server.send_bytes(&request)?;
+    let (mut decoder, mut replies, mut received) = (FrameDecoder::new(), Vec::new(), 0);
+    while replies.len() < commands.len() {
+        if let Some(reply) = decoder.next_frame()? {
+            replies.push(reply);
+            continue;
+        }
+        let bytes = server.input().fill_buf()?;
+        decoder.push(bytes);
+        let len = bytes.len();
+        server.input().consume(len);
+        received += len;
+        ensure!(
+            received <= MAX_PIPELINE_REPLY_BYTES,
+            "the reply is too long"
+        );
+    }
+    Ok(replies)
+}
+
+/// Whether an error says that a stream or its group does not exist.
+pub(super) fn is_of_missing_stream(error: &[u8]) -> bool {
+    error.starts_with(b"NOGROUP") || error.starts_with(b"ERR no such key")
 }
 
 /// A field of a reply to INFO.

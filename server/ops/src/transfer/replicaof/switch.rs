@@ -2,10 +2,11 @@
 //!
 //! The node that gets the command does the work, on a thread of its own:
 //!
-//! 1. It checks the link and the primary, and waits until the copy is close behind.
+//! 1. It checks the link and the primary, and waits until the copy is close behind. No search index may be missing.
 //! 2. It records a *handover* in the log, and pauses the primary's writers for a bounded time.
 //! 3. When the copy has everything, it *fences* the primary, which then refuses writes for good.
-//! 4. It checks again that the copy has everything. So nothing depends on how long the pause has held.
+//! 4. It checks again that the copy has everything. So nothing depends on how long the pause has held. It then copies
+//!    what the primary has [not replicated](super::verify).
 //! 5. It finishes the handover in the log, which makes the cluster writable, and lifts the pause.
 //!
 //! With a Redis Cluster, each step is taken for all masters, and the handover is in the Root's log. The other Regions learn of its end from
@@ -32,50 +33,60 @@ use node::region::gather;
 use node::services::{Shared, good_replicas, link};
 use node::store::StopMode;
 use storage::ids::{FIRST_REGION, RegionId};
-use storage::level::EXACT_LINK;
+use storage::level::{EXACT_LINK, GUARDED_LINK};
 use storage::proto::command::PrimaryAction;
-use storage::proto::shard::Master;
-use storage::proto::store::{Handover, LinkState, Primary};
+use storage::proto::shard::{Address, Master};
+use storage::proto::store::{Handover, LinkState, Primary, StreamPosition};
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 
 use super::fences::Fences;
-use super::{RETRY_INTERVAL, UNKNOWN_STREAM, entries, functions};
+use super::verify::{Suspects, Verifier, indexes};
+use super::{RETRY_INTERVAL, UNKNOWN_STREAM, back, entries, functions};
 use crate::cluster::identity;
 
 /// The interval at which the copy's progress is polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The least timeout for the log: enough for an election.
-const LOG_WAIT: Duration = Duration::from_secs(5);
+pub(super) const LOG_WAIT: Duration = Duration::from_secs(5);
 
 /// A handover is overdue this long after its pause.
-const GRACE: Duration = Duration::from_secs(2);
+pub(super) const GRACE: Duration = Duration::from_secs(2);
 
-const ANOTHER: &str =
+pub(super) const NOT_WANTED: &str = "the client has disconnected, or the node is stopping";
+
+pub(super) const ANOTHER: &str =
     "another switch is under way, or is being rolled back. Try again in a few seconds";
 
 /// The arguments of RAFT.SWITCH.
-#[derive(Clone, Copy)]
 pub(crate) struct SwitchOptions {
     /// The longest pause, and the longest wait before it.
     pub(crate) timeout: Duration,
     /// The operator has stopped the writers, so the primary is neither paused nor fenced.
     pub(crate) writers_are_stopped: bool,
+    /// The operator creates the missing search indexes after the switch.
+    pub(crate) skips_indexes: bool,
+    /// The replica that takes over from this cluster, for RAFT.SWITCH BACK.
+    pub(crate) back_to: Option<Address>,
 }
 
 /// This node does not know how the switch ends, or cannot lift its fence.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct Uncertain(String);
+pub(super) struct Uncertain(pub(super) String);
 
 /// Runs the switch. Dropping the future aborts it, unless the copy has everything by then.
 pub(crate) async fn run(shared: &Arc<Shared>, options: SwitchOptions) -> CommandResult {
     let (own, (done, outcome)) = (Arc::clone(shared), oneshot::channel());
     let work = move || {
         let is_wanted = || !done.is_closed() && *own.store.stop.borrow() == StopMode::No;
-        let result = on_this_thread(switch(&own, options, &is_wanted)).map_err(|error| {
+        let result = match &options.back_to {
+            Some(replica) => on_this_thread(back::switch(&own, replica, &options, &is_wanted)),
+            None => on_this_thread(switch(&own, &options, &is_wanted)),
+        };
+        let result = result.map_err(|error| {
             let text = format!("{error:#}").replace(char::is_control, " ");
             tracing::warn!("RAFT.SWITCH: {text}");
             match error.is::<Uncertain>() {
@@ -94,7 +105,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, options: SwitchOptions) -> Command
     result.map_err(CommandError::reply)
 }
 
-/// Rolls back a handover that its node has left unfinished.
+/// Ends a handover that its node has left unfinished.
 pub(super) fn repair(shared: &Shared) {
     let seen = shared
         .link
@@ -106,7 +117,9 @@ pub(super) fn repair(shared: &Shared) {
     };
     let take_back = async { Switch::new(shared, &primary, handover)?.take_back().await };
     // A failure shows as a health finding, and the repair is retried.
-    if on_this_thread(take_back).is_ok_and(|is_taken_back| is_taken_back) {
+    if handover.is_back {
+        let _ = on_this_thread(back::repair(shared, &primary, handover));
+    } else if on_this_thread(take_back).is_ok_and(|is_taken_back| is_taken_back) {
         tracing::warn!(
             "RAFT.SWITCH was interrupted, and has been rolled back: the primary accepts writes"
         );
@@ -123,7 +136,7 @@ fn on_this_thread<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::R
 
 async fn switch(
     shared: &Shared,
-    options: SwitchOptions,
+    options: &SwitchOptions,
     is_wanted: &dyn Fn() -> bool,
 ) -> anyhow::Result<()> {
     in_time(options.timeout, shared.regions.catch_up()).await?;
@@ -131,6 +144,7 @@ async fn switch(
     let primary = root
         .primary()
         .context("the cluster is not replicating from any server, and already accepts writes")?;
+    ensure!(!primary.is_switching_back(), ANOTHER);
     let mut regions: Vec<_> = root
         .shard()
         .map()
@@ -152,6 +166,7 @@ async fn switch(
         limit_ms: (options.timeout + GRACE).as_millis() as u64,
         is_given_up: false,
         spares_cluster: options.writers_are_stopped && primary.is_of_cluster(),
+        is_back: false,
     };
     let mut switch = Switch::new(shared, &primary, handover)?;
     switch.fences.leave_out_dead();
@@ -159,15 +174,13 @@ async fn switch(
         switch.fences.check_open()?;
     }
     switch.fences.check(&switch.masters)?;
-    switch
-        .until_copied(Instant::now() + options.timeout, is_wanted)
-        .await?;
+    let suspects = switch.prepare(options, is_wanted).await?;
     ensure!(
         switch.log.propose(PrimaryAction::BeginHandover).await?,
         ANOTHER
     );
     let began = Instant::now();
-    let outcome = match switch.stop_writers(options, is_wanted).await {
+    let outcome = match switch.stop_writers(options, suspects, is_wanted).await {
         Ok(()) => switch.finish().await,
         Err(error) => Err(switch.give_up(error).await),
     };
@@ -204,7 +217,7 @@ async fn whole_copy(
 }
 
 /// Waits for the log up to `limit`, but at least [`LOG_WAIT`].
-async fn in_time<T>(
+pub(super) async fn in_time<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, Failure>>,
 ) -> anyhow::Result<T> {
@@ -238,10 +251,58 @@ impl<'a> Switch<'a> {
         })
     }
 
+    /// Does all that needs no pause. Returns the keys that must still be verified once the writers are stopped.
+    async fn prepare(
+        &mut self,
+        options: &SwitchOptions,
+        is_wanted: &dyn Fn() -> bool,
+    ) -> anyhow::Result<Option<Suspects>> {
+        // Read first, so that the search for keys sees all that these commands have created.
+        let creations = Suspects::count_creations(&mut self.fences);
+        self.until_copied(Instant::now() + options.timeout, is_wanted)
+            .await?;
+        self.check_indexes(options).await?;
+        let verifier = self.verifier(None, is_wanted);
+        let suspects = verifier.find(creations).await?;
+        if !options.writers_are_stopped {
+            self.until_copied(Instant::now() + options.timeout, is_wanted)
+                .await?;
+            return Ok(Some(suspects));
+        }
+        verifier
+            .amend(&suspects, &mut self.fences, &self.masters)
+            .await?;
+        Ok(None)
+    }
+
+    fn verifier<'w>(
+        &self,
+        deadline: Option<Instant>,
+        is_wanted: &'w dyn Fn() -> bool,
+    ) -> Verifier<'w>
+    where
+        'a: 'w,
+    {
+        Verifier {
+            shared: self.log.shared,
+            primary: self.log.primary,
+            deadline,
+            is_wanted,
+        }
+    }
+
+    async fn check_indexes(&mut self, options: &SwitchOptions) -> anyhow::Result<()> {
+        for (_, source) in self.fences.sources().filter(|_| !options.skips_indexes) {
+            indexes::check_here(self.log.shared, source).await?;
+        }
+        Ok(())
+    }
+
     /// Stops the source's writers, and waits until the copy has all their writes.
     async fn stop_writers(
         &mut self,
-        options: SwitchOptions,
+        options: &SwitchOptions,
+        suspects: Option<Suspects>,
         is_wanted: &dyn Fn() -> bool,
     ) -> anyhow::Result<()> {
         let deadline = Instant::now() + options.timeout;
@@ -252,6 +313,14 @@ impl<'a> Switch<'a> {
         }
         self.until_copied(deadline, is_wanted).await?;
         self.fences.check_again(&self.masters)?;
+        self.check_indexes(options).await?;
+        if let Some(suspects) = suspects {
+            let verifier = self.verifier(Some(deadline), is_wanted);
+            let suspects = verifier.refresh(suspects, &mut self.fences).await?;
+            verifier
+                .amend(&suspects, &mut self.fences, &self.masters)
+                .await?;
+        }
         let HandoverLog {
             shared, primary, ..
         } = self.log;
@@ -269,10 +338,7 @@ impl<'a> Switch<'a> {
     ) -> anyhow::Result<()> {
         for (region, standing) in self.fences.standings()? {
             loop {
-                ensure!(
-                    is_wanted(),
-                    "the client has disconnected, or the node is stopping"
-                );
+                ensure!(is_wanted(), NOT_WANTED);
                 let now = whole_copy(self.log.shared, self.log.primary, region).await?;
                 let position = now.position.filter(|it| it.id == standing.stream_id);
                 match position.map(|position| standing.offset.saturating_sub(position.offset)) {
@@ -348,21 +414,36 @@ impl<'a> Switch<'a> {
 
 /// A handover in the Root's log.
 #[derive(Clone, Copy)]
-struct HandoverLog<'a> {
-    shared: &'a Shared,
-    primary: &'a Primary,
-    handover: Handover,
+pub(super) struct HandoverLog<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) primary: &'a Primary,
+    pub(super) handover: Handover,
 }
 
 impl HandoverLog<'_> {
     /// Proposes `action`. Returns whether it took effect.
-    async fn propose(self, action: PrimaryAction) -> anyhow::Result<bool> {
+    pub(super) async fn propose(self, action: PrimaryAction) -> anyhow::Result<bool> {
+        self.propose_with(action, None).await
+    }
+
+    /// Like [`Self::propose`], with the position of the replica that takes over.
+    pub(super) async fn propose_with(
+        self,
+        action: PrimaryAction,
+        position: Option<StreamPosition>,
+    ) -> anyhow::Result<bool> {
+        let level = if self.handover.is_back {
+            GUARDED_LINK
+        } else {
+            EXACT_LINK
+        };
         let reported = Primary {
+            position,
             handover: Some(self.handover),
             ..self.primary.name()
         };
         let entry = entries::entry(action, reported);
         let limit = Duration::from_millis(self.handover.limit_ms);
-        in_time(limit, link::propose_entry(self.shared, entry, EXACT_LINK)).await
+        in_time(limit, link::propose_entry(self.shared, entry, level)).await
     }
 }
