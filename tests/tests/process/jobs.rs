@@ -7,7 +7,7 @@ use std::thread;
 
 use resp::Frame;
 use rustix::process::Signal;
-use tests::process::{Client, Cluster, Server, until};
+use tests::process::{Client, Cluster, Proxies, Rule, Server, free_port, until};
 
 /// Waits until this many clients of all nodes are in the leader's queue.
 fn until_waiting(leader: &Server, clients: usize) {
@@ -226,4 +226,138 @@ fn an_orderly_stop_of_a_member_loses_no_job() {
         let other = cluster.nodes[(at + 1) % 3].port();
         stop_under_load(&mut cluster.nodes[at], other);
     }
+}
+
+/// A cluster whose nodes reach each other through proxies. With leases, a command needs no answer of another node to enter the log.
+pub(crate) fn start_behind(proxies: &Proxies, options: &[&str]) -> Cluster {
+    let options = [
+        options,
+        &["--read-leases", "yes", "--election-hold-ms", "1000"],
+    ]
+    .concat();
+    Cluster::start_with(&options, |at, dialed_port| {
+        let bus_port = free_port();
+        proxies.note_place(at as u64 + 1, at);
+        proxies.stand_before(at, dialed_port, bus_port);
+        let ports = [
+            ("--cluster-port", bus_port),
+            ("--cluster-announce-bus-port", dialed_port),
+        ];
+        ports
+            .iter()
+            .flat_map(|(name, port)| [name.to_string(), port.to_string()])
+            .collect()
+    })
+}
+
+/// Applies a rule to everything that the other nodes send to one.
+pub(crate) fn towards(proxies: &Proxies, node: usize, rule: Rule) {
+    for other in (0..3).filter(|other| *other != node) {
+        proxies.set(other, node, rule);
+    }
+}
+
+/// Waits until a command counts one job.
+pub(crate) fn until_in_queue(node: &Server, count: &str) {
+    let (mut client, args) = (node.client(), Vec::from_iter(count.split(' ')));
+    until(count, || (client.text(&args) == "1").then_some(()));
+}
+
+/// Commands that pop, each with the commands that add its job and count it.
+const POPS: [[&str; 3]; 4] = [
+    ["BLPOP k1 0", "RPUSH k1 job", "LLEN k1"],
+    ["BLMPOP 0.5 1 k2 RIGHT", "RPUSH k2 job", "LLEN k2"],
+    ["BZPOPMIN k3 0", "ZADD k3 1 job", "ZCARD k3"],
+    ["BZMPOP 0 1 k4 MAX", "ZADD k4 1 job", "ZCARD k4"],
+];
+
+/// Lets the followers commit [`POPS`] without their leader hearing of it. The last worker hangs up, and the others get no job. Returns
+/// that leader, which is still cut off.
+fn pop_at_a_deaf_leader(cluster: &Cluster, proxies: &Proxies) -> usize {
+    let words = |line: &'static str| Vec::from_iter(line.split(' '));
+    until("the leader proposes the pops", || {
+        proxies.heal();
+        let leader = cluster.leader(None);
+        let mut producer = cluster.nodes[leader].client();
+        for [_, push, count] in POPS {
+            if producer.text(&words(count)) == "0" {
+                producer.text(&words(push));
+            }
+            (producer.text(&words(count)) == "1").then_some(())?;
+        }
+        let mut workers = POPS.map(|_| cluster.nodes[leader].client());
+        towards(
+            proxies,
+            leader,
+            Rule {
+                cut: true,
+                ..Rule::default()
+            },
+        );
+        for (worker, [pop, ..]) in workers.iter_mut().zip(POPS) {
+            worker.send(format!("{pop}\r\n").as_bytes()).expect("sent");
+        }
+        let [staying @ .., leaving] = &mut workers;
+        let mut other = cluster.nodes[(leader + 1) % 3].client();
+        until("the others have a leader", || {
+            other.text(&["LLEN", "k1"]).parse::<u8>().ok()
+        });
+        leaving
+            .stream()
+            .shutdown(Shutdown::Both)
+            .expect("it is open");
+        let are_popped = POPS
+            .iter()
+            .all(|[.., count]| other.text(&words(count)) == "0");
+        are_popped.then_some(())?;
+        for worker in staying {
+            let reply = format!("{:?}", worker.reply());
+            assert!(reply.contains("UNCERTAIN"), "{reply}");
+        }
+        Some(leader)
+    })
+}
+
+#[test]
+fn a_former_leader_puts_back_the_jobs_that_it_could_not_deliver() {
+    let proxies = Proxies::default();
+    let cluster = start_behind(&proxies, &[]);
+    let former = pop_at_a_deaf_leader(&cluster, &proxies);
+    proxies.heal();
+    for [.., count] in POPS {
+        until_in_queue(&cluster.nodes[former], count);
+    }
+}
+
+#[test]
+fn a_former_leader_that_needs_a_snapshot_puts_back_its_jobs_too() {
+    let proxies = Proxies::default();
+    let cluster = start_behind(&proxies, &["--raft-log-retention", "1mb"]);
+    let former = pop_at_a_deaf_leader(&cluster, &proxies);
+    let index = |node: &Server, field| {
+        node.client()
+            .info("raft", field)
+            .parse::<u64>()
+            .expect("a number")
+    };
+    let (behind, value) = (
+        index(&cluster.nodes[former], "raft_last_index"),
+        "v".repeat(200_000),
+    );
+    for other in [1, 2].map(|it| &cluster.nodes[(former + it) % 3]) {
+        let mut client = other.client();
+        until("the log is compacted", || {
+            client.call(&["SET", "filler", &value]).ok()?;
+            client.call(&["RAFT.SNAPSHOT"]).ok()?;
+            (index(other, "raft_first_index") > behind + 10).then_some(())
+        });
+    }
+    proxies.heal();
+    for [.., count] in POPS {
+        until_in_queue(&cluster.nodes[former], count);
+    }
+    assert!(
+        index(&cluster.nodes[former], "raft_first_index") > behind,
+        "it has got a snapshot"
+    );
 }

@@ -197,7 +197,9 @@ impl Region {
     /// Proposes a blocked client's pop. The client stays in the queue meanwhile, and cannot leave.
     fn propose_pop(self: &Arc<Self>, properties: BatchProperties, pop: Pop) {
         let proposal = Proposal::of_pop(pop, self.machine.waits());
-        if proposal.header.is_none() && obstacle::may_propose(self, properties, &proposal.request) {
+        let origin = proposal.request.origin.as_deref();
+        let is_own = origin.is_some_and(|it| it.store_id == self.store.id.get());
+        if is_own && obstacle::may_propose(self, properties, &proposal.request) {
             // The client belongs to this thread, so its pop shares an entry with other writes.
             gather::propose(&self.router, proposal, 1);
         } else {

@@ -25,7 +25,7 @@ use super::sender::{
     RequestSender, Route, SentRequest,
 };
 use super::serve::UNCONFIRMED_USERS;
-use super::{Regions, RouteResult, Target};
+use super::{Regions, RouteResult, Target, wait};
 use crate::region::Region;
 use crate::region::batch::{self, CommandBatch};
 use crate::region::failure::{AGAIN, Failure, Refusal};
@@ -115,17 +115,19 @@ impl Regions {
                     .unwrap_or_else(|failure| Event::Answer(Err(failure))),
                 Action::RunHere if sender.batch().request.crosses_regions => {
                     self.track_remote_reads(sender);
-                    let answer =
-                        Box::pin(self.coordinator.run_request(sender.batch().clone())).await;
+                    let answer = Box::pin(self.coordinate_here(sender)).await;
                     self.track_remote_reads(sender);
                     Event::Answer(answer)
                 }
                 Action::RunHere => Event::Answer(run_here(sender).await),
-                Action::Forward(attempt, request) => {
+                Action::Forward(mut attempt, request) => {
                     // Track the keys before the read, or a change could be missed. And after it: an older change may have untracked them.
                     self.track_remote_reads(sender);
-                    let answer = self.forward(attempt, request, Transport::forward_gathered);
+                    let answer = self.forward(&mut attempt, request, Transport::forward_gathered);
                     let answer = answer.await;
+                    if pops_across(sender.batch()) {
+                        self.put_back_if_unknown(attempt, &sender.batch().request, &answer);
+                    }
                     self.track_remote_reads(sender);
                     Event::Answer(answer)
                 }
@@ -139,6 +141,20 @@ impl Regions {
                 wait => Box::pin(self.delay(wait, sender)).await,
             };
         }
+    }
+
+    /// Runs cross-Region transactions while this node leads the coordinator.
+    async fn coordinate_here(&self, sender: &Sender<'_>) -> RouteResult {
+        let batch = sender.batch();
+        if !pops_across(batch) {
+            return self.coordinator.run_request(batch.clone()).await;
+        }
+        let (mut attempt, request) = sender.bind_here(self)?;
+        let bound = CommandBatch { request, ..*batch };
+        let answer = self.coordinator.run_request(bound).await;
+        let answer = self.ask_log_if_unknown(&mut attempt, answer).await;
+        self.put_back_if_unknown(attempt, &batch.request, &answer);
+        answer
     }
 
     /// Puts a request without data commands into a Region's log. Boxed, so that the crates above do not compile it again.
@@ -161,9 +177,10 @@ impl Regions {
                         let proposed = replica_of(&sender).propose(sender.batch().request.clone());
                         Event::Answer(proposed.await.map_err(Failure::from))
                     }
-                    Action::Forward(attempt, request) => {
-                        Event::Answer(self.forward(attempt, request, Transport::forward).await)
-                    }
+                    Action::Forward(mut attempt, request) => Event::Answer(
+                        self.forward(&mut attempt, request, Transport::forward)
+                            .await,
+                    ),
                     Action::Done(answer) => return answer,
                     wait => self.delay(wait, &sender).await,
                 };
@@ -242,9 +259,9 @@ impl Regions {
     }
 
     /// Sends a request to the leader with `send`, and drives the attempt to its end.
-    async fn forward<'s, F: Future<Output = ForwardResult>>(
+    pub(super) async fn forward<'s, F: Future<Output = ForwardResult>>(
         &'s self,
-        mut attempt: Forwarded<Target>,
+        attempt: &mut Forwarded<Target>,
         request: Request,
         send: fn(&'s Transport, StoreId, Request) -> F,
     ) -> RouteResult {
@@ -258,7 +275,7 @@ impl Regions {
             request,
         );
         self.drive(
-            &mut attempt,
+            attempt,
             answer,
             std::future::pending(),
             std::future::pending(),
@@ -433,6 +450,16 @@ async fn run_here(sender: &Sender<'_>) -> RouteResult {
         true => region.response_to_reads(&batch.request, region.read(batch, None).await?),
         false => region.write(batch).await?,
     })
+}
+
+/// Whether a batch is the pop of a client that has blocked on keys of several slots.
+#[inline]
+fn pops_across(batch: &CommandBatch) -> bool {
+    let request = &batch.request;
+    request.crosses_regions
+        && request.transaction.is_none()
+        && !batch.has_several()
+        && wait::takes_only_copy(request)
 }
 
 /// The replica for [`Action::RunHere`].

@@ -169,7 +169,14 @@ impl Execution<'_, '_> {
                 ..RaftCmdResponse::default()
             };
             match origin.forward_session {
-                0 => self.machine.pending_requests.deliver_to(&origin, &response),
+                0 if self.machine.pending_requests.is_own(&origin) => {
+                    self.machine.pending_requests.deliver_to(&origin, &response)
+                }
+                // The entry does not say which of its transactions are pops.
+                0 => self
+                    .machine
+                    .kept_replies
+                    .keep_pop(&origin, &response.replies),
                 _ => self
                     .machine
                     .kept_replies

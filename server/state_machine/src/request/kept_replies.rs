@@ -5,9 +5,13 @@
 //!
 //! A request that is missing here was not executed, provided that this replica has seen every entry that could hold it. Nothing is
 //! persisted: after a start or a snapshot, a replica knows only the later entries.
+//!
+//! A node with a replica asks only for the pops of its blocked clients, and only if a snapshot has replaced their entries. It was cut off
+//! then, so these pops are among the last requests that it has sent. A replica therefore keeps the newest pops of each node.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 
+use bytes::Bytes;
 use keyspace::dataset::Dataset;
 use parking_lot::Mutex;
 use storage::ids::LogIndex;
@@ -20,9 +24,24 @@ const MOST_FORWARD_SESSIONS: usize = 1 << 17;
 /// Beyond this many bytes of replies, the older half is dropped. The outcome of those requests is unknown then.
 const MOST_BYTES: usize = 16 << 20;
 
-/// The last response of each forwarding session.
+/// Beyond this many pops of one node, or this many bytes of their replies, the oldest are dropped. The newest always stays.
+const MOST_POPS: usize = 4 << 10;
+const MOST_BYTES_OF_POPS: usize = 4 << 20;
+
+/// The last response of each forwarding session, and the newest pops of each node.
 #[derive(Default)]
-pub struct KeptReplies(Mutex<ForwardSessions>);
+pub struct KeptReplies {
+    forward_sessions: Mutex<ForwardSessions>,
+    pops: Mutex<HashMap<u64, Pops>>,
+}
+
+#[derive(Default)]
+struct Pops {
+    /// The number of each request with its reply, oldest first.
+    replies: VecDeque<(u64, Bytes)>,
+    bytes: usize,
+    has_dropped: bool,
+}
 
 #[derive(Default)]
 struct ForwardSessions {
@@ -48,12 +67,13 @@ impl KeptReplies {
     /// Restarts after the data set's last entry.
     pub(crate) fn begin_after(&self, dataset: &Dataset) {
         let applied = dataset.apply_state();
-        self.0.lock().seen_after = (LogIndex(applied.applied_index), applied.applied_term);
+        self.forward_sessions.lock().seen_after =
+            (LogIndex(applied.applied_index), applied.applied_term);
     }
 
     /// Keeps the response of a request. The response names the entry that executed it, whose term is `term`. An origin in the log has none.
     pub(crate) fn keep(&self, origin: &Origin, term: u64, response: &RaftCmdResponse) {
-        let forward_sessions = &mut *self.0.lock();
+        let forward_sessions = &mut *self.forward_sessions.lock();
         // The node has given up on this request, and uses the session for a later one.
         if forward_sessions
             .last
@@ -82,10 +102,48 @@ impl KeptReplies {
         }
     }
 
+    /// Keeps the reply to a pop from a node that has a replica.
+    pub(crate) fn keep_pop(&self, origin: &Origin, reply: &[u8]) {
+        let mut all = self.pops.lock();
+        let pops = all.entry(origin.store_id).or_default();
+        pops.bytes += reply.len();
+        while (pops.replies.len() >= MOST_POPS || pops.bytes > MOST_BYTES_OF_POPS)
+            && let Some((_, oldest)) = pops.replies.pop_front()
+        {
+            pops.bytes -= oldest.len();
+            pops.has_dropped = true;
+        }
+        // A copy, because the reply shares its buffer with those of the whole entry.
+        pops.replies
+            .push_back((origin.number, Bytes::copy_from_slice(reply)));
+    }
+
+    /// The outcome of a pop, if it is kept, or may have been dropped.
+    fn outcome_of_pop(&self, origin: &Origin, is_over: bool) -> Option<Outcome> {
+        let all = self.pops.lock();
+        let pops = all.get(&origin.store_id)?;
+        match pops
+            .replies
+            .iter()
+            .rfind(|(number, _)| *number == origin.number)
+        {
+            Some((_, reply)) => Some(Outcome::Executed(RaftCmdResponse {
+                replies: reply.clone(),
+                ..RaftCmdResponse::default()
+            })),
+            None => (is_over && pops.has_dropped).then_some(Outcome::Unknown),
+        }
+    }
+
     /// The outcome of a request that was sent after the entry `since`, or `None` while it is undecided. `is_over` means that no entry still
     /// to be executed here can hold the request; then the result is never `None`.
     pub fn outcome(&self, origin: &Origin, since: LogIndex, is_over: bool) -> Option<Outcome> {
-        let forward_sessions = self.0.lock();
+        if origin.forward_session == 0
+            && let Some(outcome) = self.outcome_of_pop(origin, is_over)
+        {
+            return Some(outcome);
+        }
+        let forward_sessions = self.forward_sessions.lock();
         let (index, term) = forward_sessions.seen_after;
         match forward_sessions.last.get(&origin.forward_session) {
             Some(KeptReply {
@@ -160,7 +218,7 @@ mod tests {
     fn a_replica_that_missed_entries_reports_no_request_as_lost() {
         let kept = KeptReplies::default();
         let outcome = |seen_after, since| {
-            kept.0.lock().seen_after = seen_after;
+            kept.forward_sessions.lock().seen_after = seen_after;
             kept.outcome(&origin(1, 7), LogIndex(since), true)
         };
         assert_eq!(outcome((LogIndex(10), 2), 9), Some(Outcome::Unknown));
@@ -184,6 +242,24 @@ mod tests {
         }
         let outcome = kept.outcome(&origin(1, 1), LogIndex(10), true);
         assert_eq!(outcome, Some(Outcome::Unknown));
+    }
+
+    #[test]
+    fn the_pops_of_a_node_are_displaced_only_by_its_own() {
+        let kept = KeptReplies::default();
+        let of = |store_id, number| Origin {
+            store_id,
+            ..origin(0, number)
+        };
+        let outcome = |origin| kept.outcome(&origin, LogIndex(0), true);
+        kept.keep_pop(&of(1, 0), b"+++");
+        for number in 0..=MOST_POPS as u64 {
+            kept.keep_pop(&of(2, number), b"+");
+        }
+        assert_eq!(outcome(of(1, 0)), Some(Outcome::Executed(response(0, 3))));
+        assert_eq!(outcome(of(1, 1)), Some(Outcome::Lost));
+        assert_eq!(outcome(of(2, 0)), Some(Outcome::Unknown));
+        assert_eq!(outcome(of(2, 1)), Some(Outcome::Executed(response(0, 1))));
     }
 
     #[test]

@@ -76,6 +76,11 @@ impl PendingRequests {
         self.term.load(Ordering::Acquire) > term.get()
     }
 
+    /// Whether a request comes from this node.
+    pub(crate) fn is_own(&self, origin: &Origin) -> bool {
+        origin.store_id == self.store
+    }
+
     /// Registers a request that may be appended only in `term`. `None` if that term is over.
     pub fn register(self: &Arc<Self>, term: Term) -> Option<PendingRequest> {
         let free = self
@@ -145,11 +150,9 @@ impl PendingRequests {
         }
     }
 
-    /// Delivers the response of a request that the entry names, but does not hold.
+    /// Delivers the response of an [own](Self::is_own) request that the entry names, but does not hold.
     pub(crate) fn deliver_to(&self, origin: &Origin, response: &RaftCmdResponse) {
-        if origin.store_id == self.store
-            && let Some(executed) = self.waiting.lock().remove(&origin.number)
-        {
+        if let Some(executed) = self.waiting.lock().remove(&origin.number) {
             complete(executed, Outcome::Executed(response.clone()));
         }
     }

@@ -172,6 +172,13 @@ impl Execution<'_, '_> {
             Some((_, Some(reply))) => self.replies.unsplit(reply),
             _ => self.still_waits = !self.take(blocked_client)?,
         }
+        if let Some(origin) = &blocked_client.origin
+            && origin.forward_session == 0
+            && !self.machine.pending_requests.is_own(origin)
+            && !self.still_waits
+        {
+            self.machine.kept_replies.keep_pop(origin, &self.replies);
+        }
         Ok(())
     }
 

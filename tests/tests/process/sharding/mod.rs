@@ -10,6 +10,7 @@ mod memory;
 mod moves;
 mod operators;
 mod placement;
+mod stalls;
 mod transactions;
 
 use tests::process::{Client, Server, until};

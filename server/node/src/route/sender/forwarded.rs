@@ -178,7 +178,7 @@ impl<R: Route> Forwarded<R> {
         }
     }
 
-    /// Whether the attempt has ended as unknown, and may still pop an element. It must then be driven to a second end.
+    /// Whether the attempt has ended as unknown, although the log may yet show its outcome. It can then be driven to a second end.
     pub fn is_unresolved(&self) -> bool {
         matches!(&self.unanswered, Some(it) if it.deadline_ns.is_none())
     }
@@ -238,7 +238,10 @@ impl<R: Route> Forwarded<R> {
             }
             (ForwardEvent::Outcome(outcome), _) => return Break(answer_of(outcome)),
             // The client was dismissed before the barrier, so the replica has seen every entry for it.
-            (ForwardEvent::Barrier, _) => return Break(self.outcome_or(Outcome::Lost)),
+            (ForwardEvent::Barrier, _) => {
+                let logged = self.pending.as_mut().and_then(PendingRequest::try_outcome);
+                return Break(answer_of(logged.unwrap_or(Outcome::Lost)));
+            }
             (ForwardEvent::Timeout, _) => return self.timed_out(node),
             (ForwardEvent::Released, Some(blocked)) => blocked.is_released = true,
             (ForwardEvent::Dismissed(true), Some(blocked)) => blocked.is_dismissed = true,
@@ -311,12 +314,11 @@ impl<R: Route> Forwarded<R> {
                 return Continue(());
             }
         }
-        Break(self.outcome_or(Outcome::Unknown))
-    }
-
-    fn outcome_or(&mut self, otherwise: Outcome) -> RouteResult {
         let logged = self.pending.as_mut().and_then(PendingRequest::try_outcome);
-        answer_of(logged.unwrap_or(otherwise))
+        if logged.is_none() {
+            unanswered.deadline_ns = None;
+        }
+        Break(answer_of(logged.unwrap_or(Outcome::Unknown)))
     }
 }
 

@@ -233,14 +233,26 @@ impl<'s, R: Route> RequestSender<'s, R> {
             Some(leader) if !is_remote && (leader == node.id() || reads_here) => {
                 Ok(Action::RunHere)
             }
-            Some(leader) if leader != node.id() => self.forward(leader, node),
+            Some(leader) if leader != node.id() => self
+                .bind(leader, node)
+                .map(|(attempt, request)| Action::Forward(attempt, request)),
             // A node without a replica does not lead, whatever it has heard.
             _ => Err(AGAIN),
         };
         action.unwrap_or_else(|failure| self.end_attempt(leader, Err(failure), node))
     }
 
-    fn forward(&self, leader: StoreId, node: &impl NodeView) -> Result<Action<R>, Failure> {
+    /// For [`Action::RunHere`]: binds the request to this node's term as if it were forwarded, so that the log can show its outcome after
+    /// this node has lost its leadership.
+    pub fn bind_here(&self, node: &impl NodeView) -> Result<(Forwarded<R>, Request), Failure> {
+        self.bind(node.id(), node)
+    }
+
+    fn bind(
+        &self,
+        leader: StoreId,
+        node: &impl NodeView,
+    ) -> Result<(Forwarded<R>, Request), Failure> {
         let (mut request, reads_only) = (self.batch.request.clone(), self.batch.reads_only());
         if let Purpose::Blocking(_) = self.purpose {
             request.waiting = Some(self.blocked_times(node).to_message());
@@ -249,7 +261,7 @@ impl<'s, R: Route> RequestSender<'s, R> {
         }
         let (route, now_ns) = (self.route().clone(), self.leader_retry.began_ns);
         let attempt = Forwarded::new(route, leader, &mut request, reads_only, now_ns)?;
-        Ok(Action::Forward(attempt, request))
+        Ok((attempt, request))
     }
 
     fn end_attempt(

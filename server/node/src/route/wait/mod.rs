@@ -4,12 +4,14 @@
 //! client's command usually shares a log entry with the write that supplied its data. After a leader change, the client's node resends
 //! the request with the time already waited. If the leader does not answer, the log shows the outcome, as for any forwarded write.
 //!
-//! No element is popped twice. If a client can no longer receive its element, the client's node puts it back (`put_back`). Only that node
-//! knows whether the client has received it. So if the node dies, the elements that were on their way to it are lost.
+//! No element is popped twice. If a client can no longer receive its element, the client's node puts it back (`put_back`). That includes
+//! a client that was told that its outcome is unknown (`unknown`). Only that node knows whether the client has received the element. So if
+//! the node dies, the elements that were on their way to it are lost.
 
 mod across;
 mod departure;
 mod put_back;
+mod unknown;
 
 use std::borrow::Cow;
 use std::future::pending;
@@ -21,6 +23,7 @@ use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::time::{sleep, timeout};
 
 pub(super) use self::departure::RemoteWaiters;
+pub(super) use self::put_back::takes_only_copy;
 use super::driver::{Sender, replica_of};
 use super::sender::{Action, Event, Forwarded, Purpose, RENEWAL_INTERVAL, SentRequest};
 use super::{Regions, RouteResult, Target, routed_command};
@@ -28,9 +31,6 @@ use crate::region::Served;
 use crate::region::batch::CommandBatch;
 use crate::region::failure::{AGAIN, Failure, Refusal};
 use crate::rpc::marks::GIVE_UP;
-
-/// The delay between two checks whether the outcome of an abandoned wait can still be learned.
-const END_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Regions {
     /// Runs the only command of a batch when it finds something. `None` if that does not happen within `limit`, or before the client is
@@ -82,11 +82,7 @@ impl Regions {
                     }
                     Event::Ready
                 }
-                Action::RunHere => {
-                    let (batch, times) = (sender.batch().clone(), sender.blocked_times(self));
-                    let served = replica_of(&sender).wait(batch, times, released()).await;
-                    Event::Answer(served.map(|it| it.unwrap_or_else(still_waiting)))
-                }
+                Action::RunHere => Event::Answer(self.wait_here(&sender, released()).await),
                 Action::Forward(attempt, request) => {
                     Event::Answer(self.wait_at_leader(attempt, request, released()).await)
                 }
@@ -97,6 +93,24 @@ impl Regions {
                 }
             };
         }
+    }
+
+    /// Waits in this node's queue.
+    async fn wait_here(
+        &self,
+        sender: &Sender<'_>,
+        released: impl Future<Output = ()>,
+    ) -> RouteResult {
+        let (mut attempt, request) = sender.bind_here(self)?;
+        let batch = CommandBatch {
+            request,
+            ..*sender.batch()
+        };
+        let served = replica_of(sender).wait(batch, sender.blocked_times(self), released);
+        let answer = served.await.map(|it| it.unwrap_or_else(still_waiting));
+        let answer = self.ask_log_if_unknown(&mut attempt, answer).await;
+        self.put_back_if_unknown(attempt, &sender.batch().request, &answer);
+        answer
     }
 
     /// Waits in the queue of another node.
@@ -110,9 +124,7 @@ impl Regions {
         let answer = transport.forward_waiting(sent.leader, request.clone());
         let renewal = self.until_renewal(&sent.route);
         let answer = self.drive(&mut attempt, answer, released, renewal).await;
-        if attempt.is_unresolved() {
-            tokio::task::spawn_local(self.clone().put_back_late(attempt, request));
-        }
+        self.put_back_if_unknown(attempt, &request, &answer);
         answer
     }
 
@@ -133,6 +145,10 @@ impl Regions {
 
     /// Asks the leader to take a blocked client out of its queue. True if it has.
     pub(super) async fn dismiss(&self, sent: &SentRequest<Target>) -> bool {
+        if sent.leader == self.store.id {
+            // A wait in this node's queue has ended before the log is asked.
+            return true;
+        }
         let dismissal = GIVE_UP.with(Request {
             origin: sent.origin.map(Box::new),
             region: sent.route.id().get(),
@@ -144,33 +160,6 @@ impl Regions {
         // Another leader ends the wait too, and its announcement may be lost.
         self.find_leader(&sent.route);
         false
-    }
-
-    /// The client has been told that its outcome is unknown. If an element turns out to be popped for it, this puts it back.
-    async fn put_back_late(self, mut attempt: Forwarded<Target>, request: Request) {
-        let target = attempt.sent.route.clone();
-        let ended = async {
-            let has_ended = || match &target {
-                Target::Replica(region) => region.has_ended(),
-                Target::Remote(remote) => self.remote(remote.id()).is_none(),
-            };
-            while !self.was_removed() && !has_ended() {
-                sleep(END_POLL_INTERVAL).await;
-            }
-        };
-        let answer = tokio::select! {
-            answer = self.drive(&mut attempt, pending(), pending(), pending()) => answer,
-            // No entry comes any more.
-            () = ended => return,
-        };
-        match answer {
-            Ok(response) => self.put_back(&request, &response).await,
-            Err(Failure::Unknown) => tracing::warn!(
-                "an element may be lost: it is unknown whether one was popped for a blocked client in database {}",
-                request.db
-            ),
-            Err(_) => {}
-        }
     }
 }
 

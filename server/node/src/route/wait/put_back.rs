@@ -3,6 +3,7 @@
 //! This is an ordinary write, with the usual events: a push to the end from which the elements came, or a ZADD. Other clients may see the
 //! key without the elements for a moment.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use base::session::Reads;
@@ -11,13 +12,18 @@ use resp::FrameDecoder;
 use state_machine::{Call, framing};
 use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::time::{Instant, sleep};
+use transport::Transport;
 
-use crate::region::batch::CommandBatch;
+use crate::region::batch::{CommandBatch, first_command};
 use crate::region::failure::{self, Failure, Refusal};
-use crate::route::Regions;
+use crate::route::driver::{Sender, replica_of};
+use crate::route::sender::{Action, Event, Purpose};
+use crate::route::{Regions, RouteResult};
+use crate::store::StopMode;
 
-/// How long the write is retried while there is no leader or no room, or a script runs. Then a warning in the log reports the loss.
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// The write is retried while there is no leader or no room, or a script runs. A node that stops gives up after this time, and a warning in
+/// the log reports the loss.
+const TIMEOUT_WHEN_STOPPING: Duration = Duration::from_secs(60);
 
 /// The delay between two tries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -50,6 +56,13 @@ impl Regions {
     }
 }
 
+/// Whether a request is a blocking command whose reply holds the only copy of an element.
+pub(in crate::route) fn takes_only_copy(request: &Request) -> bool {
+    let args = first_command(&request.commands);
+    let waits = Call::find(&args).and_then(|it| it.command.traits.waits);
+    !request.only_looks && waits.is_some_and(|it| it.put_back.is_some())
+}
+
 /// The command that puts back what a reply holds.
 fn undoing(blocked_client: &Request, response: &RaftCmdResponse) -> Option<Vec<Vec<u8>>> {
     let args = framing::iter(&blocked_client.commands).next()?.ok()?;
@@ -62,7 +75,7 @@ fn undoing(blocked_client: &Request, response: &RaftCmdResponse) -> Option<Vec<V
 async fn write(regions: &Regions, batch: &CommandBatch) -> Result<(), String> {
     let begun = Instant::now();
     loop {
-        let (reason, is_final) = match regions.run(batch, Reads::Leader).await {
+        let (reason, is_final) = match send(regions, batch).await {
             Ok(response) => match response.replies.strip_prefix(b"-") {
                 None => return Ok(()),
                 Some(error) => {
@@ -76,9 +89,52 @@ async fn write(regions: &Regions, batch: &CommandBatch) -> Result<(), String> {
             }
             Err(failure) => (failure::text(&failure), false),
         };
-        if is_final || begun.elapsed() > TIMEOUT {
+        let is_stopping = *regions.store.stop.subscribe().borrow() != StopMode::No;
+        if is_final || (is_stopping && begun.elapsed() > TIMEOUT_WHEN_STOPPING) {
             return Err(reason);
         }
         sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Like [`Regions::run`], but waits for an unknown outcome as long as the log may show it. A write that was lost is sent again.
+async fn send(regions: &Regions, batch: &CommandBatch) -> RouteResult {
+    let (purpose, to) = (
+        Purpose::Commands(Reads::Leader),
+        regions.destination_of(batch)?,
+    );
+    let mut sender = Sender::new(Cow::Borrowed(batch), purpose, to, regions);
+    let mut event = Event::Ready;
+    loop {
+        let (mut attempt, answer) = match sender.handle(event, regions) {
+            Action::Prepare => {
+                event = Event::Ready;
+                continue;
+            }
+            Action::RunHere => {
+                let (mut attempt, request) = sender.bind_here(regions)?;
+                let answer = replica_of(&sender)
+                    .propose(request)
+                    .await
+                    .map_err(Failure::from);
+                let answer = regions.ask_log_if_unknown(&mut attempt, answer).await;
+                (attempt, answer)
+            }
+            Action::Forward(mut attempt, request) => {
+                let answer = regions
+                    .forward(&mut attempt, request, Transport::forward)
+                    .await;
+                (attempt, answer)
+            }
+            Action::Done(answer) => return answer,
+            wait => {
+                event = regions.delay(wait, &sender).await;
+                continue;
+            }
+        };
+        event = Event::Answer(match answer {
+            Err(Failure::Unknown) => regions.await_outcome(&mut attempt).await,
+            answer => answer,
+        });
     }
 }
