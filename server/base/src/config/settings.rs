@@ -439,7 +439,7 @@ impl Settings {
             shard_weigh_interval_seconds: 60,
             root_voters: 9,
             zone: String::new(),
-            ordered_pipelines: false,
+            ordered_pipelines: true,
             sentinel_port: 0,
             sentinel_master_name: String::new(),
             sentinel_password: Secret::default(),

@@ -97,12 +97,11 @@ pub const ROWS: &[Directive] = &[
     .own(),
     Directive::new(
         "ordered-pipelines",
-        "no",
+        "yes",
         bool_of!(ordered_pipelines),
-        "Makes a sharded cluster execute all commands of a pipeline in the order in which they were sent. With `yes`, `MSET`, `DEL` and \
-         `MGET` on keys in several slots are also atomic, because they run as transactions across Regions (shards). With `no`, only \
-         commands for the same slot keep their order, and the Regions work in parallel, which is faster. Replies are always returned in \
-         order.",
+        "Makes a sharded cluster execute the commands of a pipeline in order, and `MSET`, `DEL` and `MGET` atomically, as Redis does. With \
+         `no`, only commands for the same slot keep their order, and other clients can see a part of an `MSET`. The Regions (shards) then \
+         work in parallel, which is faster, and may suit a cache. With `cluster-enabled yes`, the order is always kept only within a slot.",
     )
     .cluster_wide()
     .own(),

@@ -6,6 +6,7 @@
 //! | [`sender`], `driver` | the state machine that takes one request to its leader, without I/O; the I/O for it |
 //! | `table`, `target`, `remote` | the Region of each slot; the route to a Region; the route without a replica |
 //! | [`split`], `sharded` | divides a batch among the Regions and joins the replies, without I/O; the I/O for it |
+//! | `order` | the steps that keep a pipeline in order across Regions |
 //! | `routed_command`, `replies` | the slot of each command; the bounds of encoded replies |
 //! | [`coordinator`], `script_reach` | transactions across Regions; which scripts need one |
 //! | `broadcast`, [`flush`] | commands about all keys |
@@ -23,6 +24,7 @@ pub mod coordinator;
 mod driver;
 pub mod flush;
 mod memory_only;
+mod order;
 mod remote;
 pub mod replies;
 mod routed_command;

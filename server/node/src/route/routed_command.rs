@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use commands::script::NamedBy;
-use commands::spec::DataHandler;
+use commands::spec::{DataHandler, Group};
 use commands::spread::Join;
 use state_machine::{Call, Reach, framing};
 use storage::ids::{FIRST_REGION, RegionId, Slot};
@@ -27,6 +27,10 @@ pub(super) struct RoutedCommand {
     brings_script: bool,
     /// It names a script by its digest.
     needs_script: bool,
+    /// It changes a part of a string. At the coordinator, that would cost a copy of the whole string.
+    pub(super) edits_string: bool,
+    /// WATCH on its keys notices every change of its reply.
+    is_watchable: bool,
 }
 
 impl RoutedCommand {
@@ -37,6 +41,8 @@ impl RoutedCommand {
             reach: Reach::Anywhere,
             brings_script: false,
             needs_script: false,
+            edits_string: false,
+            is_watchable: false,
         }
     }
 
@@ -69,6 +75,16 @@ impl RoutedCommand {
             self.brings_script |= program.named_by == NamedBy::Source;
         }
         self.needs_script |= catalog::digests_of(call).next().is_some();
+        let (spec, traits) = (&call.command.spec, &call.command.traits);
+        self.edits_string |= match spec.group {
+            Group::Bitmap => call.writes(),
+            Group::String => matches!(spec.name, "append" | "setrange"),
+            _ => false,
+        };
+        let reads_groups = spec.group == Group::Stream
+            && (spec.name == "xpending" || spec.name.starts_with("xinfo"));
+        // A transaction has its own watches.
+        self.is_watchable = !(in_transaction || reads_groups || traits.follows_elements);
         let reach = match Reach::of(call) {
             Reach::Anywhere | Reach::Slot(_) if call.runs_script() && node.may_stray(call) => {
                 Reach::STRAYING_SCRIPT
@@ -87,6 +103,23 @@ impl RoutedCommand {
             Reach::Across(text) if !node.may_cross_regions() => Reach::Refused(text),
             reach => reach,
         };
+    }
+
+    /// Whether it runs in the Regions of its keys.
+    pub(super) fn has_keys(&self) -> bool {
+        matches!(self.reach, Reach::Slot(_) | Reach::Divided(_))
+    }
+
+    /// Whether it is a read that may be [checked](super::order::add_check).
+    pub(super) fn is_checkable(&self) -> bool {
+        let properties = self.properties;
+        self.is_watchable
+            && !(properties.writes || properties.runs_script || properties.follows_links)
+    }
+
+    /// Whether it is a write that may have keys in several Regions.
+    pub(super) fn is_divided_write(&self) -> bool {
+        self.join().is_some() && self.properties.writes
     }
 
     /// Whether it is a read that several Regions answer.
@@ -200,30 +233,21 @@ pub(super) fn all(batch: &CommandBatch, node: &impl NodeView) -> Vec<RoutedComma
     routed_commands
 }
 
-/// How many leading commands may run in parallel; at least one. If the pipeline `is_ordered`, a divided command runs alone. A divided read
-/// that `may_repeat` has no write after it.
-pub(super) fn fan_out_len(
+/// How many leading commands go to the coordinator, if the first `must_cross`. The commands between two cross-Region transactions go with
+/// them, so that all share one batch.
+pub(super) fn crossing_len(
     routed_commands: &[RoutedCommand],
-    is_ordered: bool,
-    may_repeat: bool,
+    must_cross: impl Fn(&RoutedCommand) -> bool,
 ) -> usize {
-    if let Reach::Across(_) = routed_commands[0].reach {
-        // The commands between two cross-Region transactions go with them, so that all share one batch.
-        let may_cross = |it: &&RoutedCommand| {
-            matches!(
-                it.reach,
-                Reach::Anywhere | Reach::Slot(_) | Reach::Divided(_) | Reach::Across(_)
-            )
-        };
-        let run = &routed_commands[..routed_commands.iter().take_while(may_cross).count()];
-        return 1 + run
-            .iter()
-            .rposition(|it| matches!(it.reach, Reach::Across(_)))
-            .unwrap_or(0);
-    }
-    let has_keys = |command: &RoutedCommand| {
-        matches!(command.reach, Reach::Slot(_)) || (command.join().is_some() && !is_ordered)
+    let may_cross = |it: &&RoutedCommand| {
+        it.has_keys() || matches!(it.reach, Reach::Anywhere | Reach::Across(_))
     };
+    let run = &routed_commands[..routed_commands.iter().take_while(may_cross).count()];
+    1 + run.iter().rposition(must_cross).unwrap_or(0)
+}
+
+/// How many leading commands may run in parallel; at least one. A divided read that `may_repeat` has no write after it.
+pub(super) fn fan_out_len(routed_commands: &[RoutedCommand], may_repeat: bool) -> usize {
     let (mut has_new_script, mut has_divided_read) = (false, false);
     let joins = |command: &&RoutedCommand| {
         // EVALSHA waits for an earlier EVAL: its Region can get the script only after another Region has it.
@@ -234,7 +258,7 @@ pub(super) fn fan_out_len(
         !waits
             && match routed_commands[0].reach {
                 Reach::Anywhere => command.reach == Reach::Anywhere,
-                _ => has_keys(&routed_commands[0]) && has_keys(command),
+                _ => routed_commands[0].has_keys() && command.has_keys(),
             }
     };
     routed_commands.iter().take_while(joins).count().max(1)

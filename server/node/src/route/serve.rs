@@ -128,7 +128,7 @@ impl Regions {
         } else if room.is_free()
             && let Some(replies) = region.read_at_once(&batch)
         {
-            reply(Ok(region.response_to_reads(&batch.request, replies)));
+            reply(Ok(response_to_reads(region, &batch.request, replies)));
         } else {
             let region = Arc::clone(region);
             self.store.background.spawn(async move {
@@ -136,7 +136,7 @@ impl Regions {
                     .read(&batch, Some(&room))
                     .await
                     .map_err(to_forward_error);
-                reply(replies.map(|replies| region.response_to_reads(&batch.request, replies)));
+                reply(replies.map(|replies| response_to_reads(&region, &batch.request, replies)));
             });
         }
     }
@@ -204,6 +204,15 @@ async fn serve_wait(
 ) -> Result<RaftCmdResponse, ForwardError> {
     let served = region.wait(batch, wait, std::future::pending()).await?;
     Ok(served.unwrap_or_else(still_waiting))
+}
+
+/// Names the newest entry for reads in a transaction. The other node checks its next reads from there: see [`super::order`].
+fn response_to_reads(region: &Region, request: &Request, replies: Bytes) -> RaftCmdResponse {
+    let mut response = region.response_to_reads(request, replies);
+    if request.transaction.as_ref().is_some_and(|it| !it.begins) {
+        response.index = region.events().begun().get();
+    }
+    response
 }
 
 fn refusal(region: &Region, request: &Request) -> RaftCmdResponse {

@@ -9,7 +9,7 @@ use commands::error::CommandError;
 use futures_util::future::{join_all, try_join_all};
 use smallvec::SmallVec;
 use state_machine::{Call, Reach};
-use storage::ids::{FIRST_REGION, RegionId, Slot};
+use storage::ids::{FIRST_REGION, LogIndex, RegionId, Slot};
 use storage::proto::command::RaftCmdResponse;
 use storage::shard::Slots;
 use tokio::time::timeout;
@@ -233,7 +233,10 @@ impl Regions {
 
     /// With `crosses`, the first command goes straight to the coordinator.
     async fn run_divided(&self, batch: &CommandBatch, reads: Reads, crosses: bool) -> RouteResult {
-        let is_ordered = self.store.config.load().ordered_pipelines;
+        // Clients of Redis Cluster expect an order only within a slot. Stale reads may show each Region at another time anyway.
+        let is_stale = matches!(reads, Reads::Stale(_)) && batch.reads_only();
+        let is_ordered =
+            self.store.config.load().ordered_pipelines && !self.store.cluster_enabled && !is_stale;
         let mut split = BatchSplit::new(batch, is_ordered, self);
         if crosses {
             split.cross_first();
@@ -252,7 +255,10 @@ impl Regions {
                     Box::pin(self.wait_for_owners(delay)).await;
                     continue;
                 }
-                SplitAction::Parts(parts) => {
+                SplitAction::Parts(mut parts) => {
+                    parts
+                        .iter_mut()
+                        .for_each(|it| it.begin(|region| self.committed_in(region)));
                     if std::mem::take(&mut may_go_at_once)
                         && let Some(regions) = self.all_can_write_at_once(&parts)
                     {
@@ -284,6 +290,14 @@ impl Regions {
                 Err(failure) => split.give_up(&failure),
             }
         }
+    }
+
+    /// The newest entry of a Region that this node knows to be committed.
+    fn committed_in(&self, region: RegionId) -> Option<LogIndex> {
+        Some(match self.target(region)? {
+            Target::Replica(region) => region.events().begun(),
+            Target::Remote(remote) => remote.executed(),
+        })
     }
 
     /// Tries a script that took too long for the coordinator as a long read, which has no limit. A remote Region's leader does that itself.

@@ -16,7 +16,11 @@
 //! names the newest batch that was decided before, and its Region reports if a later one has changed its slots. The read is then repeated.
 //!
 //! A Region may stop early in its part. Commands without a reply are resent too, unless the batch can end before the first of them.
+//!
+//! If the batch is *ordered*, each fan-out is a step that [`order`] has chosen. A step is tried once. It then ends before its first command
+//! without a reply, and the next step is chosen for the present owners of the slots.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -24,14 +28,15 @@ use bytes::{Bytes, BytesMut};
 use commands::spread::{Cover, Join};
 use resp::Writer;
 use smallvec::SmallVec;
-use state_machine::{Reach, framing};
-use storage::ids::{FIRST_REGION, RegionId, Slot};
+use state_machine::{CROSS_SLOT, Reach, framing};
+use storage::ids::{FIRST_REGION, LogIndex, RegionId, Slot};
 use storage::level::CROSS_REGION;
 use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::shard::SlotRange;
 use storage::shard::commit::COORDINATOR_SLOT;
 use storage::shard::{Owners, slot_of};
 
+use super::order::{self, MOST_COMMANDS, Remaining, Step};
 use super::routed_command::{self, RoutedCommand};
 use super::sender::{NodeView, SlotRetry};
 use super::{RouteResult, replies};
@@ -41,9 +46,13 @@ use crate::region::failure::{self, Failure, Refusal};
 /// How often a divided read is tried. Then it runs as a cross-Region transaction. The first try may only show that this node's news are old.
 const DIVIDED_TRIES: usize = 2;
 
+/// The reply to the commands of an ordered batch that follow a [failure of the cluster](order::ends_pipeline).
+const AFTER_FAILURE: &str =
+    "TRYAGAIN An earlier command of the pipeline has failed; this one was not executed";
+
 /// The caller's next action for a batch.
 pub enum SplitAction {
-    /// Run these parts in parallel, and pass each result to [`BatchSplit::answer`].
+    /// [Begin](RegionBatch::begin) these parts, run them in parallel, and pass each result to [`BatchSplit::answer`].
     Parts(Vec<RegionBatch>),
     /// Run this command in all Regions, and pass the result to [`BatchSplit::answer`].
     Everywhere(Cover, RegionBatch),
@@ -65,6 +74,21 @@ pub struct RegionBatch {
     pub items: Items,
     /// It is a command that has exceeded a limit of the coordinator.
     pub has_exceeded: bool,
+    is_checked: bool,
+}
+
+impl RegionBatch {
+    /// Call it for all parts of a fan-out before any of them is sent. `committed` returns the newest entry of a Region that this node knows
+    /// to be committed. Checked reads then fail only for changes after that entry.
+    #[inline]
+    pub fn begin(&mut self, committed: impl FnOnce(RegionId) -> Option<LogIndex>) {
+        if self.is_checked
+            && let Some(check) = &mut self.batch.request.transaction
+            && let Some(index) = committed(self.region)
+        {
+            check.unchanged_up_to = check.unchanged_up_to.max(index.get());
+        }
+    }
 }
 
 /// Positions among the items of a fan-out.
@@ -93,8 +117,16 @@ pub struct BatchSplit {
     /// The commands of the current fan-out.
     fan_out: Range<usize>,
     items: Vec<FanOutItem>,
-    /// One Region at a time (`ordered-pipelines`).
+    /// How the current fan-out runs.
+    step: Step,
+    /// The commands keep their order across Regions.
     is_ordered: bool,
+    /// The most commands of the next step. It is halved after a step without progress, which one command may have caused.
+    step_limit: usize,
+    /// The cluster has failed a step, so no later command may run.
+    has_failed: bool,
+    /// The newest entry of each Region that has failed a check. This node's replica may lag behind it.
+    reported: BTreeMap<RegionId, LogIndex>,
     /// A leader has refused several transactions together, perhaps because of only one.
     is_one_by_one: bool,
     /// The command that has exceeded a limit of the coordinator. It is a fan-out of its own.
@@ -123,20 +155,19 @@ pub struct BatchSplit {
 impl BatchSplit {
     /// The state before the first fan-out.
     pub fn new(batch: &CommandBatch, is_ordered: bool, node: &impl NodeView) -> Self {
-        let (mut request, mut routed_commands) =
+        let (mut request, routed_commands) =
             (batch.request.clone(), routed_command::all(batch, node));
-        if is_ordered && node.may_cross_regions() {
-            routed_commands
-                .iter_mut()
-                .for_each(|it| it.reach = it.reach.undivided());
-        }
         Self {
             commands: std::mem::take(&mut request.commands),
             request,
             routed_commands,
             fan_out: 0..0,
             items: Vec::new(),
+            step: Step::Plain,
             is_ordered,
+            step_limit: MOST_COMMANDS,
+            has_failed: false,
+            reported: BTreeMap::new(),
             is_one_by_one: false,
             exceeding: None,
             may_be_undone: false,
@@ -175,8 +206,18 @@ impl BatchSplit {
         if self.may_be_undone {
             self.repeat_undone_scripts(node);
         }
+        if self.is_ordered && !self.items.is_empty() {
+            self.end_step(node);
+        }
         while self.items.iter().all(|item| item.reply.is_some()) {
             self.end_fan_out();
+            if self.has_failed {
+                let left = self.routed_commands.len() - self.fan_out.end;
+                let skipped =
+                    failure::replies(&Failure::Refused(Refusal::Sharded(AFTER_FAILURE)), left);
+                self.replies.extend_from_slice(&skipped);
+                return self.done();
+            }
             if self.fan_out.end == self.routed_commands.len() {
                 return self.done();
             }
@@ -199,6 +240,44 @@ impl BatchSplit {
                     .collect(),
             ),
         }
+    }
+
+    /// Ends a step before its first command without a reply, unless a later write has run.
+    fn end_step(&mut self, node: &impl NodeView) {
+        let Some(open) = self.first_open() else {
+            self.step_limit = MOST_COMMANDS.min(self.step_limit * 2);
+            self.torn_tries = 0;
+            return;
+        };
+        let answered = self.items.partition_point(|item| item.command < open);
+        if self.has_written_from(answered) {
+            return;
+        }
+        if open == self.fan_out.start && self.step != Step::Plain {
+            self.step_limit = self.fan_out.len().div_ceil(2);
+            if self.step == Step::CheckedReads && self.fan_out.len() == 1 {
+                self.torn_tries += 1;
+                if self.torn_tries >= DIVIDED_TRIES && node.may_cross_regions() {
+                    let reach = &mut self.routed_commands[open].reach;
+                    *reach = reach.undivided();
+                }
+            }
+        }
+        self.fan_out.end = open;
+        self.items.truncate(answered);
+    }
+
+    /// The first command of the fan-out that lacks a reply.
+    fn first_open(&self) -> Option<usize> {
+        Some(self.items.iter().find(|item| item.reply.is_none())?.command)
+    }
+
+    /// Whether a write has its reply among the items from `at` on.
+    fn has_written_from(&self, at: usize) -> bool {
+        let has_written = |item: &FanOutItem| {
+            item.reply.is_some() && self.routed_commands[item.command].properties.writes
+        };
+        self.items[at..].iter().any(has_written)
     }
 
     /// Ends the fan-out before its first divided read. All its later commands only read, so they may run again.
@@ -291,12 +370,9 @@ impl BatchSplit {
         if bytes < ENOUGH_REPLY_BYTES || !self.request.may_stop_early {
             return None;
         }
-        let open = self.items.iter().find(|item| item.reply.is_none())?.command;
+        let open = self.first_open()?;
         let answered = self.items.partition_point(|item| item.command < open);
-        let has_written = |item: &FanOutItem| {
-            item.reply.is_some() && self.routed_commands[item.command].properties.writes
-        };
-        (open > 0 && !self.items[answered..].iter().any(has_written)).then_some(answered)
+        (open > 0 && !self.has_written_from(answered)).then_some(answered)
     }
 
     /// Records the result of the part with these items. Without a result, or after [`Failure::Elsewhere`], its commands are sent again.
@@ -310,14 +386,24 @@ impl BatchSplit {
             Err(Failure::Refused(Refusal::NeedNotCross)) if !self.items[items[0]].crosses => {
                 match items[..] {
                     [item] => self.run_as_declared(self.items[item].command),
+                    // The next step is shorter.
+                    _ if self.is_ordered => {}
                     _ => self.is_one_by_one = true,
                 }
             }
             Err(failure) => {
+                self.note_failure(&failure);
                 let error = self.error(&failure);
                 items
                     .iter()
                     .for_each(|at| self.items[*at].reply = Some(error.clone()));
+            }
+            Ok(response)
+                if self.step == Step::CheckedReads && order::has_changed(&response.replies) =>
+            {
+                let region =
+                    routed_command::region_of(self.items[items[0]].slot, &self.retry.owners);
+                self.reported.insert(region, LogIndex(response.index));
             }
             Ok(response) => {
                 self.response.times = response.times.or(self.response.times);
@@ -329,6 +415,10 @@ impl BatchSplit {
 
     /// Ends the fan-out before a command that the coordinator has given back. No later command has been sent.
     fn run_as_declared(&mut self, command: usize) {
+        if self.is_ordered && self.routed_commands[command].is_divided_write() {
+            // Its parts would not be atomic.
+            return self.give_up(&Failure::Refused(Refusal::TooLargeToCross));
+        }
         self.routed_commands[command].reach = routed_command::declared_reach(
             self.commands(command),
             self.request.transaction.as_deref(),
@@ -340,15 +430,23 @@ impl BatchSplit {
 
     /// Answers the refused commands of the fan-out with an error, because their slots were not found in time.
     pub fn give_up(&mut self, failure: &Failure) {
+        self.note_failure(failure);
         let error = self.error(failure);
         for item in &mut self.items {
             item.reply.get_or_insert_with(|| error.clone());
         }
     }
 
-    /// The reach of the fan-out's first command.
+    fn note_failure(&mut self, failure: &Failure) {
+        self.has_failed |= self.is_ordered && order::ends_pipeline(failure);
+    }
+
+    /// The reach of the fan-out.
     fn reach(&self) -> Reach {
-        self.routed_commands[self.fan_out.start].reach
+        match self.step {
+            Step::Across => Reach::Across(CROSS_SLOT),
+            _ => self.routed_commands[self.fan_out.start].reach,
+        }
     }
 
     /// The framed bytes of a command or transaction.
@@ -361,17 +459,54 @@ impl BatchSplit {
         first_command(self.commands(command))
     }
 
+    /// How the next fan-out runs, and the number of its commands.
+    fn next_step(&self, node: &impl NodeView) -> (Step, usize) {
+        let (start, may_cross) = (self.fan_out.end, node.may_cross_regions());
+        let commands = &self.routed_commands[start..];
+        let is_across = |it: &RoutedCommand| matches!(it.reach, Reach::Across(_));
+        if self.exceeding == Some(start) {
+            return (
+                if is_across(&commands[0]) {
+                    Step::Across
+                } else {
+                    Step::Plain
+                },
+                1,
+            );
+        }
+        if self.is_ordered {
+            let limit = if self.is_one_by_one {
+                1
+            } else {
+                self.step_limit
+            };
+            let remaining = Remaining {
+                commands: &commands[..commands.len().min(limit)],
+                framed: &self.commands,
+                owners: &self.retry.owners,
+            };
+            return match remaining.next_step(node) {
+                // Without a coordinator, nothing could help a read whose keys keep changing.
+                (Step::CheckedReads, 1) if self.torn_tries >= DIVIDED_TRIES => (Step::Plain, 1),
+                step => step,
+            };
+        }
+        match is_across(&commands[0]) {
+            true => (
+                Step::Across,
+                routed_command::crossing_len(commands, is_across),
+            ),
+            false => (
+                Step::Plain,
+                routed_command::fan_out_len(commands, may_cross),
+            ),
+        }
+    }
+
     fn begin_fan_out(&mut self, node: &impl NodeView) {
         let (start, may_cross) = (self.fan_out.end, node.may_cross_regions());
-        let len = match self.exceeding == Some(start) {
-            true => 1,
-            false => routed_command::fan_out_len(
-                &self.routed_commands[start..],
-                self.is_ordered,
-                may_cross,
-            ),
-        };
-        self.fan_out = start..start + len;
+        let (step, len) = self.next_step(node);
+        (self.step, self.fan_out) = (step, start..start + len);
         self.may_be_undone = may_cross
             && self.exceeding != Some(start)
             && !matches!(self.reach(), Reach::Across(_))
@@ -386,14 +521,10 @@ impl BatchSplit {
         if self.known_batch > 0 {
             self.torn_tries = 0;
         }
-        let (reach, commands) = (
-            self.reach(),
-            &mut self.routed_commands[self.fan_out.clone()],
-        );
-        if let Reach::Across(_) = reach {
-            commands.iter_mut().for_each(|it| it.reach = reach);
-        }
-        self.known_batch = match may_cross && commands.iter().any(RoutedCommand::is_divided_read) {
+        let commands = &self.routed_commands[self.fan_out.clone()];
+        let may_tear =
+            may_cross && step == Step::Plain && commands.iter().any(RoutedCommand::is_divided_read);
+        self.known_batch = match may_tear {
             true => node.learn_batch(1),
             false => 0,
         };
@@ -403,11 +534,14 @@ impl BatchSplit {
                 command,
                 key,
                 slot,
-                join: self.routed_commands[command].join(),
+                join: self.routed_commands[command]
+                    .join()
+                    .filter(|_| step != Step::Across),
                 crosses: false,
                 reply: None,
             };
             match self.routed_commands[command].reach {
+                _ if step == Step::Across => items.push(open((0, Some(COORDINATOR_SLOT)))),
                 Reach::Divided(join) => {
                     let keys = self
                         .args(command)
@@ -427,14 +561,15 @@ impl BatchSplit {
 
     /// The items without a reply, by Region.
     fn group(&self, owners: &Owners) -> SmallVec<(RegionId, Items), 4> {
-        let is_ordered = self.is_ordered && !matches!(self.reach(), Reach::Divided(_));
+        // The items of a divided command stay together.
+        let only = self.first_open().filter(|_| self.is_one_by_one);
         let open = self
             .items
             .iter()
             .enumerate()
             .filter(|(_, item)| item.reply.is_none());
         let mut groups: SmallVec<(RegionId, Items), 4> = SmallVec::new();
-        for (at, item) in open.take(if self.is_one_by_one { 1 } else { usize::MAX }) {
+        for (at, item) in open.take_while(|(_, item)| only.is_none_or(|it| it == item.command)) {
             let region = routed_command::region_of(item.slot, owners);
             if item.crosses {
                 // It runs alone, after the commands before it.
@@ -445,7 +580,6 @@ impl BatchSplit {
             }
             match groups.iter().position(|(other, _)| *other == region) {
                 Some(group) => groups[group].1.push(at),
-                None if is_ordered && !groups.is_empty() => break,
                 None => groups.push((region, SmallVec::from([at]))),
             }
         }
@@ -476,12 +610,17 @@ impl BatchSplit {
             }
             // The Root runs it as one entry, unless it knows that the cluster is sharded.
             Reach::Across(_) => (request.region, request.slots) = (0, Vec::new()),
+            _ if self.step == Step::CheckedReads => {
+                let since = self.reported.get(&region).copied();
+                order::add_check(&mut batch, &self.retry.owners, since.unwrap_or(LogIndex(0)));
+            }
             _ => {}
         }
         RegionBatch {
             region,
             batch,
             items,
+            is_checked: self.step == Step::CheckedReads,
             has_exceeded: self.exceeding == Some(self.fan_out.start),
         }
     }
@@ -492,8 +631,7 @@ impl BatchSplit {
                 .chunk_by(|a, b| self.items[*a].command == self.items[*b].command)
                 .map(|own| (self.items[own[0]].command, own))
         };
-        let whole =
-            by_command().filter(|(command, _)| self.routed_commands[*command].join().is_none());
+        let whole = by_command().filter(|(_, own)| self.items[own[0]].join.is_none());
         let mut commands =
             BytesMut::with_capacity(whole.map(|(command, _)| self.commands(command).len()).sum());
         let (mut request, mut properties, mut next) =
@@ -502,7 +640,7 @@ impl BatchSplit {
             if request.transaction.is_some() && properties.commands > 0 {
                 next.push(properties.commands as u32);
             }
-            match self.routed_commands[command].join() {
+            match self.items[own[0]].join {
                 Some(join) => framing::push(&mut commands, &self.with_only(command, join, own)),
                 None => commands.extend_from_slice(self.commands(command)),
             }
@@ -538,6 +676,9 @@ impl BatchSplit {
             let mut reply = None;
             if last_command.replace(item.command) != Some(item.command) {
                 reply = of_commands.next();
+                if self.step == Step::CheckedReads {
+                    reply = reply.map(order::unwrapped);
+                }
                 if reply.is_none() && self.request.may_stop_early {
                     return;
                 }

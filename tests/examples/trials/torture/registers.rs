@@ -64,9 +64,7 @@ impl Worker {
         let value = self.unique();
         let text = value.to_string();
         let writes = self.random.random();
-        // Across Regions, MSET alone is not atomic.
-        let in_transaction =
-            self.random.random() || (writes && self.habits.crosses_regions(self.cycle));
+        let in_transaction = self.random.random();
         let answer = self.timed(|worker| match (writes, in_transaction) {
             (true, true) => worker.exec(client, &[&["SET", &key, &text], &["SET", &other, &text]]),
             (true, false) => worker.ask(client, &["MSET", &key, &text, &other, &text]),

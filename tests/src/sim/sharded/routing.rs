@@ -122,7 +122,9 @@ impl Store {
             match split.next(&**self) {
                 SplitAction::Done(response) => return Ok(response),
                 SplitAction::WaitForOwners(delay) => self.wait_for_owners(delay).await,
-                SplitAction::Parts(parts) => {
+                SplitAction::Parts(mut parts) => {
+                    let committed = |region| Some(self.status(&self.route(region)?)?.applied_index);
+                    parts.iter_mut().for_each(|part| part.begin(committed));
                     let run = parts
                         .iter()
                         .map(|part| self.run_in(part.region, &part.batch));

@@ -131,21 +131,18 @@ const ATOMIC: &[(&str, &str)] = &[
 #[test]
 fn every_node_runs_commands_of_several_slots() {
     let cluster = three_regions(&[]);
-    assert_eq!(
-        say(
-            &mut cluster.nodes[1].client(),
-            "CONFIG SET ordered-pipelines yes"
-        ),
-        "OK"
-    );
-    for (node, talk) in cluster
-        .nodes
-        .iter()
-        .flat_map(|node| [(node, DIVIDED), (node, ATOMIC)])
-    {
-        expect(&mut node.client(), talk);
-        let mut client = node.client();
-        talk.chunks(1).for_each(|one| expect(&mut client, one));
+    for is_ordered in ["yes", "no"] {
+        let order = format!("CONFIG SET ordered-pipelines {is_ordered}");
+        assert_eq!(say(&mut cluster.nodes[1].client(), &order), "OK");
+        for (node, talk) in cluster
+            .nodes
+            .iter()
+            .flat_map(|node| [(node, DIVIDED), (node, ATOMIC)])
+        {
+            expect(&mut node.client(), talk);
+            let mut client = node.client();
+            talk.chunks(1).for_each(|one| expect(&mut client, one));
+        }
     }
 }
 

@@ -9,6 +9,7 @@ mod members;
 mod memory;
 mod moves;
 mod operators;
+mod order;
 mod placement;
 mod stalls;
 mod transactions;

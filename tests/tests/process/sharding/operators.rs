@@ -278,7 +278,7 @@ fn a_dry_run_names_commands_and_programs_of_other_nodes() {
         ("across Regions", "STRLEN in MULTI"),
         ("across Regions", "TTL"),
         ("FLUSHDB", "by script"),
-        ("not as one step", "MGET"),
+        ("would stay atomic", "MGET"),
         ("would be refused", "SWAPDB (1)"),
         ("in several slots", "SDIFF (1)"),
         ("verdict", "not ready"),

@@ -20,7 +20,7 @@ const ADD_JOB: &str = "local id = redis.call('incr', KEYS[1])
     redis.call('publish', 'jobs', id)
     return id";
 
-fn sum_of(cluster: &Cluster, field: &str) -> u64 {
+pub(super) fn sum_of(cluster: &Cluster, field: &str) -> u64 {
     let count = |node: &Server| {
         node.client()
             .info("stats", field)

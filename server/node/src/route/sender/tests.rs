@@ -32,6 +32,7 @@ pub(in crate::route) struct Node {
     leader: Cell<Option<StoreId>>,
     owners: RefCell<Arc<Owners>>,
     pending_requests: Arc<PendingRequests>,
+    pub(in crate::route) is_sharded: Cell<bool>,
 }
 
 #[derive(Clone)]
@@ -44,6 +45,7 @@ impl Node {
             leader: Cell::new(Some(LEADER)),
             owners: RefCell::default(),
             pending_requests: Arc::new(PendingRequests::of(OWN, 1)),
+            is_sharded: Cell::new(false),
         }
     }
 
@@ -101,6 +103,14 @@ impl NodeView for Node {
 
     fn learn(&self, owners: &[Owner]) {
         Arc::make_mut(&mut self.owners.borrow_mut()).learn(owners);
+    }
+
+    fn is_sharded(&self) -> bool {
+        self.is_sharded.get()
+    }
+
+    fn may_cross_regions(&self) -> bool {
+        self.is_sharded.get()
     }
 
     fn status(&self, _: &Replica) -> Option<Status> {

@@ -90,10 +90,13 @@ pub(super) async fn of_on(shared: &Shared, seconds: i64) -> String {
         );
     }
     let traffic = SurveyedTraffic::watch(shared, seconds).await;
-    traffic.report_sample(seconds, &mut report);
+    let is_ordered = shared.store.config.load().ordered_pipelines;
+    traffic.report_sample(seconds, is_ordered, &mut report);
     traffic.report_counts(shared.store.cluster_enabled, &mut report);
     report.turn_to("pipelines");
-    if shared.store.config.load().ordered_pipelines {
+    if shared.store.cluster_enabled {
+        report.fine("their commands keep their order within a slot, as in Redis Cluster");
+    } else if is_ordered {
         report.fine("their commands keep their order");
     } else {
         report.warning(
@@ -144,7 +147,7 @@ impl SurveyedTraffic {
         traffic
     }
 
-    fn report_sample(&self, seconds: i64, report: &mut CheckReport) {
+    fn report_sample(&self, seconds: i64, is_ordered: bool, report: &mut CheckReport) {
         report.turn_to("sample");
         let nodes = listed(self.last.keys().map(u64::to_string));
         let text = format!(
@@ -165,7 +168,7 @@ impl SurveyedTraffic {
             );
         }
         for (effect, calls) in &self.affected {
-            let (subject, what, advice) = explain(*effect);
+            let (subject, what, advice) = explain(*effect, is_ordered);
             let calls = calls
                 .iter()
                 .map(|((command, program), calls)| format!("{command} ({calls} by {program})"));
@@ -240,7 +243,7 @@ fn may_cross_slots(name: &str) -> bool {
 }
 
 /// The subject in the report, what would happen, and what to do.
-fn explain(effect: Effect) -> (&'static str, &'static str, &'static str) {
+fn explain(effect: Effect, is_ordered: bool) -> (&'static str, &'static str, &'static str) {
     match effect {
         Effect::CrossSlot => (
             "slots",
@@ -266,6 +269,11 @@ fn explain(effect: Effect) -> (&'static str, &'static str, &'static str) {
             "cross-Region",
             "would work as transactions across Regions, which take several times as long, and share one core",
             "If that is too slow, give keys that are used together one hash tag, as in {user1}:name and {user1}:mail.",
+        ),
+        Effect::Divided if is_ordered => (
+            "divided",
+            "would stay atomic, but their writes to several Regions would take several times as long, and share one core",
+            "If that is too slow, give their keys one hash tag. A cache may set ordered-pipelines to no instead.",
         ),
         Effect::Divided => (
             "divided",
