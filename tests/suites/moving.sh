@@ -14,7 +14,7 @@ export REDIS8 VALKEY9
 selection=()
 if short_form "most tests: it moves data there and back once with each server, through cut links and lost leaders, and one cluster in, and checks the cutover"; then
     need_redis_py pytest
-    selection=(-k '(there_and_back and (yes or three)) or (moves_in and redis8) or unreplicated')
+    selection=(-k '(there_and_back and (yes or three)) or (cluster_is_migrated and redis8) or unreplicated')
 else
     need_redis_py pytest 'moto[s3]==5.*' flask flask-cors
 fi
