@@ -61,7 +61,9 @@ def test_unreplicated_changes_are_copied(servers: Servers) -> None:
     assert deliveries(node) != deliveries(source)
 
     assert node.call("RAFT.SWITCH TIMEOUT 60000") == b"OK"
-    assert vectors(node) == (pytest.approx(numbers, abs=1e-3), attributes)
+    copied_numbers, copied_attributes = vectors(node)
+    assert copied_numbers == pytest.approx(numbers, abs=1e-3)
+    assert copied_attributes == attributes
     assert deliveries(node) == deliveries(source)
     # One for each vector, attribute and pending entry that has changed, and one for the consumer.
     assert f" {2 * len(SETS) * len(updated) + ENTRIES + 1} changes" in node.log.read_text()
