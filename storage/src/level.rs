@@ -300,9 +300,6 @@ pub const REDIS_8_10: Level = Level(17);
 /// From here on a script or transaction that reaches one of TinyKV's own limits is undone.
 pub const UNDONE_AT_LIMITS: Level = Level(18);
 
-/// From here on every member of a recovered cluster knows the cluster's former identities.
-pub const FORMER_IDENTITIES: Level = Level(18);
-
 /// From here on RAFT.SWITCH BACK exists, and a replica asks its operator before it copies a primary that has been replaced.
 pub const GUARDED_LINK: Level = Level(18);
 

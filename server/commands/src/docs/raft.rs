@@ -20,7 +20,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "raft.cluster",
         "7.2.0",
-        "Sets or reads the cluster's settings, returns its id, or lets an empty node join it.",
+        "Sets or reads the cluster's settings, bootstraps a new cluster, or lets an empty node join one.",
     )
     .complexity("O(1)")
     .arguments(&[
