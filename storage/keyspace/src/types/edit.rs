@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::hasher::KeyHasher;
 use super::limits::Limits;
+use super::{Large, RecordChanges};
 
 /// Given to every method that changes a collection: thresholds, the hash of elements, time, and where changed records go.
 pub struct Edit<'e> {
@@ -14,6 +15,8 @@ pub struct Edit<'e> {
     expiry_ms: u64,
     records: &'e mut dyn Records,
     changed: bool,
+    /// Whether [`Records::former`] may want records.
+    saves_former: bool,
     discards: Vec<Discard>,
 }
 
@@ -40,6 +43,10 @@ pub(crate) trait Records {
     fn warm(&self, _keys: &mut dyn Iterator<Item = (u32, &[u8])>) {}
     /// See [`Edit::overwrites`].
     fn overwrites(&mut self, _string: &[u8], _range: Range<usize>) {}
+    /// Collects the former records for a savepoint, if nothing else has them. See [`Edit::save_former`].
+    fn former(&mut self) -> Option<&mut RecordChanges> {
+        None
+    }
     /// As [`Self::put`], of bytes that are shared instead of copied: `rest` is empty.
     fn put_shared(&mut self, hash: u32, value: &Arc<Vec<u8>>);
     /// The element is gone.
@@ -57,6 +64,7 @@ pub(crate) trait Records {
 }
 
 impl<'e> Edit<'e> {
+    #[inline]
     pub(crate) fn new(
         limits: &'e Limits,
         hasher: &'e KeyHasher,
@@ -68,6 +76,7 @@ impl<'e> Edit<'e> {
             hasher,
             now_ms,
             expiry_ms: now_ms,
+            saves_former: records.former().is_some(),
             records,
             changed: false,
             discards: Vec::new(),
@@ -115,6 +124,40 @@ impl<'e> Edit<'e> {
         self.records.overwrites(string, range);
     }
 
+    /// The former records that a savepoint has collected so far, if it needs any.
+    #[inline]
+    pub(crate) fn former(&mut self) -> Option<&mut RecordChanges> {
+        self.saves_former.then(|| self.records.former()).flatten()
+    }
+
+    /// Call it before elements change. If a savepoint needs their present records, `write` must put those that exist, and delete those
+    /// that do not. Scores, and elements that are put as new, are saved without a call.
+    #[inline]
+    pub(crate) fn save_former(&mut self, write: impl FnOnce(&mut Edit<'_>)) {
+        let (limits, hasher, now_ms) = (self.limits, self.hasher, self.now_ms);
+        if let Some(former) = self.former() {
+            write(&mut Edit::new(limits, hasher, now_ms, former));
+        }
+    }
+
+    /// Call it before a large structure is dropped, because the value becomes flat or is replaced.
+    pub(crate) fn save_whole(&mut self, large: &impl Large) {
+        self.save_former(|former| large.write_all(former));
+        if let Some(former) = self.former() {
+            former.is_whole = true;
+        }
+    }
+
+    #[inline]
+    fn save_score(&mut self, hash: u32, member: &[u8], old: Option<f64>) {
+        if let Some(former) = self.former() {
+            match old {
+                Some(score) => former.put_score(hash, member, score, None),
+                None => former.delete(hash, member),
+            }
+        }
+    }
+
     /// The collection becomes large; call [`Self::put`] for every element next.
     pub(crate) fn begin(&mut self) {
         self.changed = true;
@@ -131,6 +174,9 @@ impl<'e> Edit<'e> {
     #[inline]
     pub(crate) fn put_element(&mut self, hash: u32, rest: &[u8], value: &[&[u8]], is_new: bool) {
         self.changed = true;
+        if is_new && let Some(former) = self.former() {
+            former.delete(hash, rest);
+        }
         self.records.put(hash, rest, value, is_new);
     }
 
@@ -169,6 +215,7 @@ impl<'e> Edit<'e> {
     #[inline]
     pub(crate) fn put_score(&mut self, hash: u32, member: &[u8], score: f64, old: Option<f64>) {
         self.changed = true;
+        self.save_score(hash, member, old);
         self.records.put_score(hash, member, score, old);
     }
 
@@ -176,6 +223,7 @@ impl<'e> Edit<'e> {
     #[inline]
     pub(crate) fn delete_score(&mut self, hash: u32, member: &[u8], old: f64) {
         self.changed = true;
+        self.save_score(hash, member, Some(old));
         self.records.delete_score(hash, member, old);
     }
 

@@ -128,6 +128,14 @@ impl Limits {
         10 * self.stream_node_max_entries.min(100)
     }
 
+    /// The leader's limit for the replies of reads. Where that is higher than the limit for writes, the limit for streams is twice as high.
+    pub fn replies_max_bytes(&self) -> usize {
+        match self.stream_load_max_bytes > self.load_max_bytes {
+            true => self.stream_load_max_bytes / 2,
+            false => self.command_max_bytes,
+        }
+    }
+
     /// [`Self::load_max_bytes`] for these directives. Without `maxmemory` all data is in memory anyway.
     pub fn load_limit(maxmemory_bytes: u64, command_max_bytes: usize) -> usize {
         match maxmemory_bytes {

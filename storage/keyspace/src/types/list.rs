@@ -238,6 +238,7 @@ impl List {
             // A part lacks only nodes of a list that stays large.
             if bounds.allow(quicklist.flat_bytes(), quicklist.len()) && !quicklist.is_part() {
                 let flat = quicklist.to_listpack();
+                edit.save_whole(&**quicklist);
                 *self = Self::Listpack(flat);
                 edit.end();
             }

@@ -15,6 +15,7 @@
 //! | `arena`, `element_table` | the elements of a large set, hash or sorted set: their bytes, and their table |
 //! | `multiset` | the order of expiries |
 //! | `edit` | the context of a change, which also collects its records |
+//! | `changes` | the records by which two states of a large collection differ |
 //! | `size` | what a collection's own record says about its size |
 //! | `codec` | what the RDB encodings of all types share |
 //! | `room`, `blocks` | copies that take as much memory as the original; allocations, and how they are moved |
@@ -30,6 +31,7 @@
 mod arena;
 mod blocks;
 pub mod bloom;
+mod changes;
 pub mod codec;
 mod drawn;
 mod edit;
@@ -62,6 +64,7 @@ mod zset;
 
 pub use blocks::Block;
 pub(crate) use blocks::{Mover, size_class};
+pub(crate) use changes::RecordChanges;
 pub use codec::module::ModuleType;
 pub(crate) use drawn::Draw;
 pub use drawn::Drawn;

@@ -452,6 +452,7 @@ impl QuickList {
 
     /// Changes a node. Its record is put later: see [`Self::unwritten`].
     fn change(&mut self, at: usize, edit: &mut Edit<'_>, change: impl FnOnce(&mut Listpack)) {
+        self.save_nodes(at..at + 1, edit);
         let Some(id) = self.change_in_memory(at, change) else {
             return;
         };
@@ -460,6 +461,15 @@ impl QuickList {
             self.write_unwritten(edit);
             self.unwritten = Some(id);
         }
+    }
+
+    #[inline]
+    fn save_nodes(&self, nodes: std::ops::Range<usize>, edit: &mut Edit<'_>) {
+        edit.save_former(|former| {
+            for node in nodes.filter_map(|at| self.nodes.get(at)) {
+                node.put(former);
+            }
+        });
     }
 
     /// Changes a node, and updates the counters. Returns the node's id.
@@ -499,6 +509,8 @@ impl QuickList {
     /// Adds a node before the one at `at`. The caller writes its record.
     fn add_node(&mut self, at: usize, listpack: Listpack, edit: &mut Edit<'_>) {
         let id = self.id_for(at, edit);
+        let (high, low) = split_id(id);
+        edit.save_former(|former| former.delete(high, &low));
         self.account_for(id, at, listpack);
     }
 
@@ -515,6 +527,7 @@ impl QuickList {
     }
 
     fn remove_node(&mut self, at: usize, edit: &mut Edit<'_>) {
+        self.save_nodes(at..at + 1, edit);
         if let Some(node) = self.take_node(at) {
             if self.unwritten == Some(node.id) {
                 self.unwritten = None;
@@ -617,11 +630,13 @@ impl QuickList {
                 .any(|run| run.ids.start < ids.end && ids.start < run.ids.end),
             "a part holds the nodes that it renumbers"
         );
+        self.save_nodes(start..end, edit);
         for node in self.nodes.range(start..end) {
             node.delete(edit);
         }
         for (nth, node) in (1..).zip(self.nodes.range_mut(start..end)) {
             node.id = low + nth * gap;
+            edit.save_former(|former| node.delete(former));
             node.put(edit);
         }
     }

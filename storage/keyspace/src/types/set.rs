@@ -346,6 +346,7 @@ impl SetTable {
         let hash = edit.hash(member);
         let was_there = self.forget(hash, member);
         if was_there {
+            edit.save_former(|former| former.put(hash, member, &[]));
             edit.delete(hash, member);
             self.members.merge_around(hash, edit);
             self.members.compact(edit, |_, _| ());

@@ -160,6 +160,15 @@ impl Programs {
         }
     }
 
+    /// Returns to an earlier [shared](Self::shared) copy. The next checkpoint still writes the records that have changed meanwhile.
+    pub(crate) fn restore(&mut self, earlier: Self) {
+        *self = Self {
+            changed: std::mem::take(&mut self.changed),
+            unsaved_bytes: self.unsaved_bytes,
+            ..earlier
+        };
+    }
+
     fn note_changed(&mut self, name: Vec<u8>, source_bytes: usize) {
         self.unsaved_bytes += CHANGE_BYTES + name.len() + source_bytes;
         self.changed.insert(name);

@@ -79,6 +79,8 @@ pub(crate) struct Vocabulary {
     recent: VecDeque<(u64, WordChange)>,
     recent_after: u64,
     recent_bytes: usize,
+    /// After a savepoint: the opposite of each change since, with its physical database.
+    undo: Option<Vec<WordChange>>,
 }
 
 impl Vocabulary {
@@ -90,7 +92,24 @@ impl Vocabulary {
         self.unsaved_bytes
     }
 
-    /// Returns how many words were added or removed. Synonyms are only removed all at once.
+    /// Makes the next changes undoable.
+    pub(crate) fn set_savepoint(&mut self) {
+        self.undo = Some(Vec::new());
+    }
+
+    /// Keeps the changes since the savepoint.
+    pub(crate) fn release_savepoint(&mut self) {
+        self.undo = None;
+    }
+
+    /// Undoes the changes since the savepoint.
+    pub(crate) fn roll_back(&mut self) {
+        for change in self.undo.take().unwrap_or_default().iter().rev() {
+            self.apply(PhysicalDb(change.db as u8), change);
+        }
+    }
+
+    /// Returns how many words were added or removed.
     fn apply(&mut self, db: PhysicalDb, change: &WordChange) -> usize {
         // Copies, so that no word keeps its whole entry in memory.
         let (db, name) = (u32::from(db.0), Bytes::copy_from_slice(&change.list));
@@ -101,7 +120,12 @@ impl Vocabulary {
         for word in change.words.iter().map(|it| Bytes::copy_from_slice(it)) {
             if change.removes && list.remove(&word) {
                 *bytes -= word_bytes(change, &word);
-                lists.groups.remove(&word);
+                if let Some(groups) = lists.groups.get_mut(&word) {
+                    groups.retain(|it| *it != name);
+                    if groups.is_empty() {
+                        lists.groups.remove(&word);
+                    }
+                }
             } else if !change.removes && list.insert(word.clone()) {
                 *bytes += word_bytes(change, &word);
                 if change.index.is_some() {
@@ -113,14 +137,21 @@ impl Vocabulary {
                 continue;
             }
             let mut record = vec![WORD];
-            WordChange {
+            let addition = WordChange {
                 db,
                 index: owner.1.clone(),
                 list: name.clone(),
                 words: vec![word],
                 removes: false,
+            };
+            addition.encode_raw(&mut record);
+            if let Some(undo) = &mut self.undo {
+                let removes = !change.removes;
+                undo.push(WordChange {
+                    removes,
+                    ..addition
+                });
             }
-            .encode_raw(&mut record);
             // A second change undoes the first.
             if self.changed.remove(&record).is_some() {
                 self.unsaved_bytes -= CHANGE_BYTES + record.len();

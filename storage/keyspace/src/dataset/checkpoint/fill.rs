@@ -130,6 +130,8 @@ impl Dataset {
         key: &[u8],
     ) {
         let database = self.databases.of_mut(place.db);
+        // With records, it may leave memory.
+        database.detach_from_savepoint(at, key);
         database.edit(at, key, |entry, write_set, _| {
             entry.set_place(place);
             if let Some((_, object)) = entry.collected() {

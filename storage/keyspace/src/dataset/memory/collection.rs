@@ -15,7 +15,7 @@ use crate::dataset::format::record::{
 use crate::types::table::{HashRange, LookupStage};
 use crate::types::{
     self, Block, Collection, Draw, Edit, Elements, Encoding, Hash, KeyHasher, Kind, Large, Limits,
-    Missing, Records, Size, collected, expiries_of_meta,
+    Missing, RecordChanges, Records, Size, collected, expiries_of_meta,
 };
 
 /// The memory of an *ordinary* collection, at most. Writing or copying all of it takes a few milliseconds.
@@ -397,6 +397,15 @@ impl Records for ElementRecords<'_> {
 
     fn overwrites(&mut self, string: &[u8], range: Range<usize>) {
         self.write_set.undo.note_overwrite(string, range);
+    }
+
+    #[inline]
+    fn former(&mut self) -> Option<&mut RecordChanges> {
+        self.write_set
+            .undo
+            .former
+            .as_mut()
+            .filter(|it| !it.is_whole)
     }
 
     fn put_shared(&mut self, hash: u32, value: &Arc<Vec<u8>>) {

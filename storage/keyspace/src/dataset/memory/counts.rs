@@ -100,10 +100,15 @@ impl SlotCounts {
 
     /// Sets all counts to 0.
     pub(crate) fn clear(&mut self) {
-        *self = Self {
+        *self = self.cleared();
+    }
+
+    /// The counts after [`Self::clear`].
+    pub(crate) fn cleared(&self) -> Self {
+        Self {
             changed: self.changed | self.used_chunk_bits(),
             ..Self::default()
-        };
+        }
     }
 
     /// Takes over other counts. All chunks that either has used count as changed.

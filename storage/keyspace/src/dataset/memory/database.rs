@@ -12,6 +12,7 @@ use super::collection;
 use super::counts::SlotCounts;
 use super::entry::{Entry, Flat};
 use super::expiry::ExpiryIndex;
+use super::kept::{KeptValue, KeptValues};
 use super::labels::LabelIndex;
 use super::slots::SlotTable;
 use crate::dataset::checkpoint::write_set::{Indexes, LARGE_BYTES, SharedValue, WriteSet};
@@ -53,8 +54,8 @@ pub(crate) struct Database {
     pub(crate) discarded: Vec<Entry>,
     /// The snapshots from memory that need the values as they were.
     pub(crate) captures: CaptureLinks,
-    /// The values without records that have changed since the savepoint, as they were then.
-    pub(crate) saved_for_undo: Vec<Entry>,
+    /// The values without records that have changed since the savepoint.
+    pub(crate) kept: KeptValues,
     /// Entries in memory.
     pub(crate) resident: u64,
     entry_bytes: usize,
@@ -151,7 +152,7 @@ impl Database {
 
     /// Takes an entry out of memory. The caller updates the key counts.
     pub(crate) fn take(&mut self, at: Position, key: &[u8]) -> Option<Entry> {
-        self.save_former_value(at, key);
+        self.save_former_value(at, key, false);
         let (entry, change) = self.slot_mut(at.slot)?.remove(at.hash, has(key))?;
         self.table_bytes = self.table_bytes.wrapping_add_signed(change);
         self.forget(at, &entry);
@@ -159,25 +160,55 @@ impl Database {
         Some(entry)
     }
 
-    /// Lets captures and the savepoint save a value that is about to change.
+    /// Lets captures and the savepoint save a value that is about to change, either `in_place` or by leaving its key. Returns its number
+    /// among the kept values, if it is one.
     #[inline]
-    fn save_former_value(&mut self, at: Position, key: &[u8]) {
+    fn save_former_value(&mut self, at: Position, key: &[u8], in_place: bool) -> Option<usize> {
         self.captures.before_change(&self.slots, at);
-        if self.write_set.undo.is_on && self.omits(at) {
-            self.save_for_undo(at, key);
+        match self.write_set.undo.is_on && self.omits(at) {
+            true => self.save_for_undo(at, key, in_place),
+            false => None,
         }
     }
 
-    /// The undo log restores records, so a value that has none is shared instead. An edit then copies it, once.
+    /// The undo log restores records, so a value that has none is [kept](super::kept) instead.
     #[inline(never)]
-    fn save_for_undo(&mut self, at: Position, key: &[u8]) {
-        let table = self.slots.get_mut(usize::from(at.slot));
-        if let Some(entry) = table.and_then(|it| it.find_mut(at.hash, has(key)))
-            && !entry.has_element_records()
-            && self.write_set.undo.note_without_record(at, key)
-        {
-            self.saved_for_undo.extend(entry.share());
+    fn save_for_undo(&mut self, at: Position, key: &[u8], in_place: bool) -> Option<usize> {
+        let table = self.slots.get_mut(usize::from(at.slot))?;
+        let (entry, undo) = (table.find_mut(at.hash, has(key))?, &mut self.write_set.undo);
+        let nth = match self.kept.find(at, key) {
+            Some(nth) => nth,
+            None if entry.has_element_records() => return None,
+            None if entry.kind() == Kind::String && entry.bytes().len() > LARGE_BYTES => {
+                // The undo log saves the changed blocks of such a string, with or without a record.
+                undo.note_marked(at, key);
+                return None;
+            }
+            None if undo.note_without_record(at, key) => self.kept.add(at, entry),
+            None => return None,
+        };
+        if !in_place {
+            self.kept.get_mut(nth)?.detach(entry);
         }
+        Some(nth)
+    }
+
+    /// Makes a rollback independent of what happens to the key's collection from now on.
+    pub(crate) fn detach_from_savepoint(&mut self, at: Position, key: &[u8]) {
+        self.save_former_value(at, key, false);
+    }
+
+    /// Takes the kept values for a rollback, each detached from its key.
+    pub(crate) fn take_kept(&mut self) -> Vec<KeptValue> {
+        let mut values = self.kept.take();
+        for value in &mut values {
+            let table = self.slots.get_mut(usize::from(value.at.slot));
+            let key = value.key.clone();
+            if let Some(entry) = table.and_then(|it| it.find_mut(value.at.hash, has(&key))) {
+                value.detach(entry);
+            }
+        }
+        values
     }
 
     fn forget(&mut self, at: Position, entry: &Entry) {
@@ -276,14 +307,32 @@ impl Database {
         key: &[u8],
         change: impl FnOnce(&mut Entry) -> R,
     ) -> Option<R> {
-        self.save_former_value(at, key);
+        self.update_entry(at, key, false, change)
+    }
+
+    /// Sets or clears the expiry of an entry in memory.
+    #[inline]
+    pub(crate) fn set_expiry(&mut self, at: Position, key: &[u8], expire_at_ms: Option<u64>) {
+        self.update_entry(at, key, true, |entry| entry.set_expire(expire_at_ms));
+        self.write_set.undo.edited = None;
+    }
+
+    #[inline]
+    fn update_entry<R>(
+        &mut self,
+        at: Position,
+        key: &[u8],
+        keeps_value: bool,
+        change: impl FnOnce(&mut Entry) -> R,
+    ) -> Option<R> {
+        self.save_former_value(at, key, keeps_value);
         let entry = self
             .slots
             .get_mut(usize::from(at.slot))?
             .find_mut(at.hash, has(key))?;
         let (old_bytes, old_expire) = (entry.allocated_bytes(), entry.expire_at_ms());
         let old_fields = entry.next_field_expiry_ms();
-        before_change(&mut self.write_set, at, entry, false);
+        before_change(&mut self.write_set, at, entry, keeps_value);
         let result = change(entry);
         self.field_expiry
             .update(old_fields, entry.next_field_expiry_ms(), at);
@@ -301,7 +350,7 @@ impl Database {
         key: &[u8],
         change: impl FnOnce(&mut Entry, &mut WriteSet, &mut Vec<ElementPlace>) -> R,
     ) -> Option<R> {
-        self.save_former_value(at, key);
+        let kept = self.save_former_value(at, key, true);
         let entry = self
             .slots
             .get_mut(usize::from(at.slot))?
@@ -309,7 +358,14 @@ impl Database {
         let old_bytes = entry.allocated_bytes();
         let old_fields = entry.next_field_expiry_ms();
         before_change(&mut self.write_set, at, entry, true);
+        let mut former = kept.and_then(|nth| self.kept.get_mut(nth)?.open_records());
+        if let Some(former) = &mut former {
+            self.write_set.undo.former = Some(std::mem::take(*former));
+        }
         let result = change(entry, &mut self.write_set, &mut self.dead);
+        if let Some(former) = former {
+            *former = self.write_set.undo.former.take().unwrap_or_default();
+        }
         self.write_set.undo.edited = None;
         self.field_expiry
             .update(old_fields, entry.next_field_expiry_ms(), at);
@@ -495,6 +551,18 @@ impl Database {
             self.table_bytes = 0;
             self.counts.give_back();
         }
+    }
+
+    /// Empties the database like [`Self::flush`], but returns it as it was, for a savepoint.
+    pub(crate) fn set_aside(&mut self, index: LogIndex) -> Self {
+        let empty = Self {
+            counts: self.counts.cleared(),
+            flushed_at: index,
+            omitted_from: self.omitted_from,
+            flat_since: self.flat_since,
+            ..Self::default()
+        };
+        std::mem::replace(self, empty)
     }
 
     /// Empties the database. Returns its contents, to be freed on another thread.

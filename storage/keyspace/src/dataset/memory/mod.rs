@@ -9,6 +9,7 @@ pub(super) mod databases;
 pub(super) mod entry;
 pub(super) mod evict;
 pub(super) mod expiry;
+pub(super) mod kept;
 pub(super) mod labels;
 pub(super) mod recent_uses;
 pub(super) mod slots;

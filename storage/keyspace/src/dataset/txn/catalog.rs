@@ -77,6 +77,7 @@ impl Txn<'_> {
 
     /// Forgets all scripts.
     pub fn forget_scripts(&mut self) {
+        self.save_catalog();
         self.dataset.catalog.programs.forget_scripts();
         self.dataset.count_catalog_change(true);
         self.dataset.forget_catalog_items();
@@ -95,6 +96,7 @@ impl Txn<'_> {
     }
 
     fn count_program_change(&mut self, record: Vec<u8>) {
+        self.save_catalog();
         self.dataset.count_catalog_change(false);
         self.dataset
             .note_catalog_items([Item::Program(record.into())]);

@@ -11,6 +11,7 @@ use crate::dataset::checkpoint::write_set::{Indexes, SearchIndex};
 impl Txn<'_> {
     /// Adds an index to the selected database, replacing any of its name.
     pub fn set_index(&mut self, index: Arc<SearchIndex>) {
+        self.save_before_index(&index);
         self.change_indexes(|indexes| {
             indexes.all.retain(|it| it.name != index.name);
             let (Ok(at) | Err(at)) = indexes.position(&index.name);
@@ -20,6 +21,7 @@ impl Txn<'_> {
 
     /// Removes an index of the selected database, with its aliases and synonyms.
     pub fn remove_index(&mut self, name: &[u8]) {
+        self.save_catalog();
         self.dataset.remove_words(self.physical, Some(name));
         self.change_indexes(|indexes| {
             indexes.all.retain(|it| it.name != name);
@@ -29,12 +31,14 @@ impl Txn<'_> {
 
     /// Lets an alias stand for the index of this name, or removes it.
     pub fn set_alias(&mut self, alias: &[u8], name: Option<Bytes>) {
+        self.save_catalog();
         self.dataset.databases.set_alias(self.physical, alias, name);
         self.count_index_change();
     }
 
     /// Changes a dictionary or a group of synonyms in the selected database. Returns how many words were added or removed.
     pub fn change_words(&mut self, change: WordChange) -> usize {
+        self.save_catalog();
         let count = self.dataset.change_words(self.db, change);
         self.dataset.counters.changes += count as u64;
         count

@@ -120,7 +120,7 @@ impl Txn<'_> {
         let record_key = self.record_key(db, at, key);
         let (is_unwritten, level) = (self.is_unwritten(db, key), self.level());
         let database = self.dataset.database_mut(db);
-        database.update(at, key, |entry| entry.set_expire(expire_at_ms));
+        database.set_expiry(at, key, expire_at_ms);
         if is_unwritten || !database.write_head(&record_key, key, index) {
             database.write_back(&record_key, key, (index, level), false);
         }
@@ -170,6 +170,7 @@ impl Txn<'_> {
 
     pub(super) fn flush(&mut self, db: PhysicalDb, logical: DbIndex) {
         let index = self.index;
+        self.save_catalog();
         self.abort_move_for_flush();
         self.dataset.watches.note_flush(index, logical);
         self.dataset.observers.note_touch_of_all();
@@ -189,15 +190,15 @@ impl Txn<'_> {
             true => self.dataset.database(db).flushed_at,
             false => index,
         };
-        let databases = &mut self.dataset.databases;
         if drops_definitions {
-            databases.take_indexes(db);
+            self.dataset.databases.take_indexes(db);
         }
-        databases.flush_keys(db, index);
+        self.flush_keys(db, index);
     }
 
     /// Exchanges the contents of two databases. O(1), apart from the checks of watched keys.
     pub fn swap_db(&mut self, a: DbIndex, b: DbIndex) -> Result<()> {
+        self.save_catalog();
         self.dataset.note_swap(self.index, a, b)?;
         self.dataset.observers.note_touch_of_all();
         self.dataset.observers.note_changed(|| Changed::All);

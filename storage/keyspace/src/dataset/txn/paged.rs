@@ -66,7 +66,7 @@ impl Txn<'_> {
     {
         let at = self.position(key);
         let change_whole = |value: &mut PagedAs<CODE>, edit: &mut Edit<'_>| {
-            let mut pages = value.0.pages_mut();
+            let mut pages = value.0.pages_mut_saving(edit.former());
             change(&mut pages);
             if pages.is_changed() {
                 edit.changed();

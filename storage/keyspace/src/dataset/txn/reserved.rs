@@ -16,6 +16,8 @@ pub(super) struct Reserved {
     by_unit: usize,
     /// The bytes of the current atomic unit's replies: see [`Txn::count_reply`].
     replies_of_unit: usize,
+    /// The same for its reads: see [`Txn::count_read`].
+    reads_of_unit: usize,
     /// The reservations of [`Txn::reserve_in`], by database and the hash of the key.
     in_values: BTreeMap<(DbIndex, u32), InValue>,
     /// The number of the current atomic unit.
@@ -35,6 +37,7 @@ impl Txn<'_> {
     pub fn begin_atomic_unit(&mut self) {
         self.reserved.by_unit = 0;
         self.reserved.replies_of_unit = 0;
+        self.reserved.reads_of_unit = 0;
         self.reserved.unit += 1;
     }
 
@@ -96,6 +99,19 @@ impl Txn<'_> {
     #[inline]
     pub fn replied_bytes(&self) -> usize {
         self.reserved.replies_of_unit
+    }
+
+    /// Counts the reply of a read that all replicas have executed. Reads have a limit of their own.
+    #[inline]
+    pub fn count_read(&mut self, bytes: usize) {
+        self.reserved.reads_of_unit += bytes;
+        self.reserved.by_entry += bytes;
+    }
+
+    /// The bytes of the replies that [`Self::count_read`] has counted in the current atomic unit.
+    #[inline]
+    pub fn read_bytes(&self) -> usize {
+        self.reserved.reads_of_unit
     }
 
     #[inline]

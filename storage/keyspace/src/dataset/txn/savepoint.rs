@@ -1,30 +1,48 @@
 //! Undoes the writes of a script or transaction.
 //!
-//! Memory is a cache of the records, so no data type takes part. A rollback deletes the changed keys, and writes their former records
-//! again. A large collection is cold afterwards. Loads, moves and search indexes see these writes like any others.
-//! With `memory-only`, a value that has no records is kept as it was, and is put back.
+//! Memory is a cache of the records. So a rollback deletes the changed keys, and writes their former records again. A large collection
+//! is cold afterwards. Loads, moves and search indexes see these writes like any others. Three things are saved in other ways:
 //!
-//! WATCH and tracking still take the keys as changed. No database may be flushed or swapped while a savepoint is set.
+//! - With `memory-only`, a value that has no records is [kept](crate::dataset::memory::kept), and is put back.
+//! - A flushed database is set aside as a whole.
+//! - The catalog has [its own part](catalog).
+//!
+//! WATCH learns of changes only when they are kept. Tracking clients get their invalidations in any case, which is harmless.
+
+mod catalog;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use smallvec::SmallVec;
+use storage::ids::LogIndex;
+use storage::level::UNDONE_AT_LIMITS;
 use storage::{Error, Result};
 
+use self::catalog::SavedCatalog;
 use super::Txn;
 use super::transfer::{Outline, TransferDestination};
 use crate::dataset::checkpoint::copies::PendingCopies;
 use crate::dataset::checkpoint::write_set::{Former, LastWrite, UndoLog};
 use crate::dataset::format::record::{PhysicalDb, RecordKey, Stored};
+use crate::dataset::memory::database::Database;
 use crate::dataset::memory::entry::{Entry, Flat};
+use crate::dataset::memory::kept::KeptValue;
 
 /// The state to return to, besides that in the undo logs of the write sets.
 pub(super) struct Savepoint {
-    /// The databases that were selected since, with their pending copies.
-    databases: SmallVec<(PhysicalDb, PendingCopies), 1>,
+    /// The databases that were selected or flushed since.
+    databases: SmallVec<SavedDatabase, 1>,
+    catalog: Option<Box<SavedCatalog>>,
     changes: u64,
     expired_keys: u64,
+}
+
+struct SavedDatabase {
+    db: PhysicalDb,
+    copies: PendingCopies,
+    /// The database before its first flush, with its undo log. A rollback drops all later writes at once, so they need no log.
+    flushed: Option<Box<Database>>,
 }
 
 impl Txn<'_> {
@@ -33,9 +51,13 @@ impl Txn<'_> {
         self.write_back_now();
         self.savepoint = Some(Savepoint {
             databases: SmallVec::new(),
+            catalog: None,
             changes: self.dataset.counters.changes,
             expired_keys: self.dataset.counters.expired_keys,
         });
+        if self.level() >= UNDONE_AT_LIMITS {
+            self.dataset.watches.defer();
+        }
         self.save_database();
     }
 
@@ -48,36 +70,79 @@ impl Txn<'_> {
     /// Extends the savepoint, if there is one, to the selected database.
     #[inline]
     pub(super) fn save_database(&mut self) {
-        if let Some(savepoint) = &mut self.savepoint {
-            let set = &mut self.dataset.database_mut(self.physical).write_set;
-            if !std::mem::replace(&mut set.undo.is_on, true) {
-                savepoint
-                    .databases
-                    .push((self.physical, set.copies.clone()));
-            }
+        self.save_physical(self.physical);
+    }
+
+    #[inline]
+    fn save_physical(&mut self, db: PhysicalDb) {
+        if let Some(savepoint) = &mut self.savepoint
+            && savepoint.databases.iter().all(|it| it.db != db)
+        {
+            let set = &mut self.dataset.database_mut(db).write_set;
+            set.undo.is_on = true;
+            savepoint.databases.push(SavedDatabase {
+                db,
+                copies: set.copies.clone(),
+                flushed: None,
+            });
+        }
+    }
+
+    /// Deletes all keys of a database, in a way that a savepoint can undo.
+    pub(super) fn flush_keys(&mut self, db: PhysicalDb, index: LogIndex) {
+        if self.has_savepoint() {
+            // A key is noted in the undo log only when its record is written.
+            self.write_back_now();
+            self.save_physical(db);
+        }
+        let mut saved = self.savepoint.iter_mut().flat_map(|it| &mut it.databases);
+        let databases = &mut self.dataset.databases;
+        match saved.find(|it| it.db == db && it.flushed.is_none()) {
+            Some(saved) => saved.flushed = Some(Box::new(databases.set_keys_aside(db, index))),
+            None => databases.flush_keys(db, index),
         }
     }
 
     /// Keeps the writes since the savepoint.
     pub fn release_savepoint(&mut self) {
-        for (db, _) in self.savepoint.iter().flat_map(|it| &it.databases) {
-            let database = self.dataset.database_mut(*db);
+        let Some(savepoint) = self.savepoint.take() else {
+            return;
+        };
+        for saved in savepoint.databases {
+            let database = self.dataset.database_mut(saved.db);
             database.write_set.undo.end();
-            database.saved_for_undo.clear();
+            database.kept.clear();
+            if let Some(flushed) = saved.flushed {
+                self.dataset.databases.discard(*flushed);
+            }
         }
-        self.savepoint = None;
+        if savepoint.catalog.is_some() {
+            self.dataset.catalog.vocabulary.release_savepoint();
+        }
+        self.dataset.watches.commit_deferred(self.index);
     }
 
-    /// Undoes the writes since the savepoint. The caller drops their events.
+    /// Undoes the writes since the savepoint. The caller drops their events and their effects.
     pub fn roll_back(&mut self) -> Result<()> {
         self.write_back_now();
         self.unfocus();
-        let Some(savepoint) = self.savepoint.take() else {
+        let Some(mut savepoint) = self.savepoint.take() else {
             return Ok(());
         };
-        for (db, copies) in savepoint.databases {
-            self.roll_back_in(db, copies)?;
+        for saved in &mut savepoint.databases {
+            if let Some(flushed) = saved.flushed.take() {
+                self.dataset.databases.put_keys_back(saved.db, *flushed);
+            }
         }
+        if let Some(catalog) = savepoint.catalog {
+            self.restore_catalog(*catalog);
+        }
+        for saved in savepoint.databases {
+            self.roll_back_in(saved.db, saved.copies)?;
+        }
+        self.dataset.watches.drop_deferred();
+        // The expired keys that were removed are back.
+        self.take_removals();
         self.dataset.counters.changes = savepoint.changes;
         self.dataset.counters.expired_keys = savepoint.expired_keys;
         Ok(())
@@ -85,6 +150,7 @@ impl Txn<'_> {
 
     fn roll_back_in(&mut self, db: PhysicalDb, copies: PendingCopies) -> Result<()> {
         let log = std::mem::take(&mut self.dataset.database_mut(db).write_set.undo);
+        let kept = self.dataset.database_mut(db).take_kept();
         // The large collections that are back. Any other changed element is of a collection that is gone.
         let mut restored = BTreeMap::new();
         for (key, former) in log.changed(false) {
@@ -114,7 +180,7 @@ impl Txn<'_> {
                 }
             }
         }
-        self.restore_omitted(db);
+        self.restore_omitted(db, kept)?;
         let database = self.dataset.database_mut(db);
         database
             .dead
@@ -141,10 +207,13 @@ impl Txn<'_> {
     }
 
     /// Puts back the values that had no records. Their keys are deleted already.
-    fn restore_omitted(&mut self, db: PhysicalDb) {
-        for mut entry in std::mem::take(&mut self.dataset.database_mut(db).saved_for_undo) {
-            let key = &entry.key().to_vec();
-            let at = self.position(key);
+    fn restore_omitted(&mut self, db: PhysicalDb, kept: Vec<KeptValue>) -> Result<()> {
+        // A collection that is still shared would have to be copied.
+        let discarded = &mut self.dataset.database_mut(db).discarded;
+        discarded.retain(|it| it.shared().is_none());
+        for value in kept {
+            let (at, key) = (value.at, &value.key.clone());
+            let mut entry = value.into_entry(&self.dataset.hasher)?;
             let to = TransferDestination { db, at, key };
             if let Some((_, object)) = entry.collected() {
                 // Its old incarnation may have got records meanwhile, which a cleanup will delete.
@@ -153,6 +222,7 @@ impl Txn<'_> {
             }
             self.insert(to, entry);
         }
+        Ok(())
     }
 
     /// The record that a key had at the savepoint. `None` if it did not exist.

@@ -15,6 +15,7 @@
 //! Removing an expired key does not count as a change. A key that the client saw counts as changed from its expiry on, by the clock alone.
 //! A key that had expired before WATCH is absent before and after.
 
+mod deferred;
 pub(super) mod observers;
 pub(super) mod pins;
 
@@ -29,6 +30,7 @@ use storage::proto::command::WatchedKey;
 use storage::shard::{Shard, Slots, slot_of};
 use storage::{Result, level};
 
+use self::deferred::Deferred;
 use super::Dataset;
 use super::format::position::Position;
 use super::format::record::{put_varint, take_varint};
@@ -278,16 +280,20 @@ impl Watchers {
         }
     }
 
-    /// Notifies the watchers of those keys in `db` for which `is_changed` returns true.
+    /// Notifies the watchers of those keys in `db` for which `is_changed` returns true. With `deferred`, clients are only listed there.
     fn notify_all(
         &self,
         index: LogIndex,
         db: DbIndex,
+        mut deferred: Option<&mut Deferred>,
         mut is_changed: impl FnMut(&[u8], bool) -> Result<bool>,
     ) -> Result<()> {
         for watcher in self.by_place.lock().values().flatten() {
             if watcher.db == db && is_changed(&watcher.key, watcher.was_there)? {
-                watcher.notify(index);
+                match deferred.as_mut().filter(|_| !watcher.includes_quiet) {
+                    Some(deferred) => deferred.add_watcher(index, watcher),
+                    None => watcher.notify(index),
+                }
             }
         }
         Ok(())
@@ -380,6 +386,7 @@ pub(super) fn watched(db: DbIndex, key: &[u8], object: Option<Object<'_>>) -> Wa
 #[derive(Default)]
 pub struct Watches {
     watchers: Arc<Watchers>,
+    deferred: Deferred,
     /// This field and the next are replicated.
     pub(super) recent: RecentChanges,
     pub(super) pins: pins::Pins,
@@ -401,6 +408,9 @@ impl Watches {
     /// Notes a change in the state that all replicas share.
     #[inline]
     fn record_change(&mut self, index: LogIndex, change: KeyChange) {
+        if let Some(deferred) = self.deferred.if_on() {
+            return deferred.add_change(change);
+        }
         self.recent.note(index, change);
         if !self.pins.is_empty() {
             self.unpin(change);
@@ -427,7 +437,11 @@ impl Watches {
         let change = KeyChange::new(db, at, happened);
         self.record_change(index, change);
         if !self.watchers.is_empty() {
-            self.watchers.notify(index, change);
+            match self.deferred.if_on() {
+                // A later command must not take a speculative result that this change has outdated.
+                Some(_) => self.watchers.notify_quiet(index, change.place()),
+                None => self.watchers.notify(index, change),
+            }
         }
     }
 
@@ -445,7 +459,9 @@ impl Watches {
         // The closure reads no key, so this cannot fail.
         let _ = self
             .watchers
-            .notify_all(index, db, |_, was_there| Ok(was_there));
+            .notify_all(index, db, self.deferred.if_on(), |_, was_there| {
+                Ok(was_there)
+            });
     }
 
     /// Notes that a move has brought these slots. A client that watched one of their keys earlier has not seen its value.
@@ -454,7 +470,7 @@ impl Watches {
             // The closure reads no value, so this cannot fail.
             let _ = self
                 .watchers
-                .notify_all(index, db, |key, _| Ok(slots.has(slot_of(key))));
+                .notify_all(index, db, None, |key, _| Ok(slots.has(slot_of(key))));
         }
     }
 
@@ -572,12 +588,16 @@ impl Dataset {
         for (db, other) in [(a, b), (b, a)] {
             self.watches
                 .record_change(index, KeyChange::of_database(db, Happened::Swapped));
-            let (own, other) = (self.view(db, now_ms), self.view(other, now_ms));
-            self.watches
-                .watchers
-                .notify_all(index, db, |key, was_there| {
+            let mut deferred = std::mem::take(&mut self.watches.deferred);
+            let notified = {
+                let (own, other) = (self.view(db, now_ms), self.view(other, now_ms));
+                let watchers = &self.watches.watchers;
+                watchers.notify_all(index, db, deferred.if_on(), |key, was_there| {
                     Ok((was_there && own.exists(key)?) || other.exists(key)?)
-                })?;
+                })
+            };
+            self.watches.deferred = deferred;
+            notified?;
         }
         Ok(())
     }

@@ -133,8 +133,11 @@ impl Blocks {
     #[inline]
     fn set(&mut self, bit: Bit, edit: &mut Edit<'_>) {
         let number = bit.at / BLOCK_BYTES;
-        if self.byte(bit.at) & bit.mask == 0
-            && let Some(block) = self.block_mut(number)
+        if self.byte(bit.at) & bit.mask != 0 {
+            return;
+        }
+        edit.save_former(|former| former.put(number as u32, &[], &[self.block(number)]));
+        if let Some(block) = self.block_mut(number)
             && let Some(byte) = block.get_mut(bit.at % BLOCK_BYTES)
         {
             *byte |= bit.mask;
@@ -156,6 +159,7 @@ impl Blocks {
             if new != *self.block(number)
                 && let Some(block) = self.block_mut(number)
             {
+                edit.save_former(|former| former.put(number as u32, &[], &[block]));
                 *block = new;
                 match new == ZEROS {
                     true => edit.delete(number as u32, &[]),

@@ -154,10 +154,20 @@ impl HashTable {
     fn write(&mut self, hash: u32, found: Option<Found>, new: Field<'_>, edit: &mut Edit<'_>) {
         let (field, value, expire_at_ms) = new;
         let head = RecordHead::new(expire_at_ms);
+        self.save_field(hash, field, edit);
         edit.put_element(hash, field, &[head.bytes(), value], found.is_none());
         edit.expire(hash, field, found.and_then(|(_, old)| old), expire_at_ms);
         self.store(hash, found, new);
         self.fields.compact(edit, |_, _| ());
+    }
+
+    #[inline]
+    fn save_field(&self, hash: u32, field: &[u8], edit: &mut Edit<'_>) {
+        edit.save_former(|former| {
+            if let Some((_, element)) = self.fields.find(hash, field) {
+                former.put(hash, field, &[element.value]);
+            }
+        });
     }
 
     /// Sets a field in memory only.
@@ -192,6 +202,7 @@ impl HashTable {
     /// Removes a field. True if it was there at the entry's time.
     pub(super) fn remove(&mut self, field: &[u8], edit: &mut Edit<'_>) -> bool {
         let hash = edit.hash(field);
+        self.save_field(hash, field, edit);
         let Some((_, expire_at_ms)) = self.forget(hash, field) else {
             return false;
         };

@@ -101,7 +101,8 @@ impl Document {
         edit.changed();
         match self {
             Self::Flat(bytes) => bytes.clear(),
-            Self::Paged(_) => {
+            Self::Paged(paged) => {
+                edit.save_whole(&**paged);
                 edit.end();
                 *self = Self::default();
             }
@@ -159,7 +160,7 @@ impl Document {
         let changed = match self {
             Self::Flat(bytes) => Spot::find(bytes, 0..bytes.len(), &mut way)
                 .and_then(|spot| spot.change(bytes, change)),
-            Self::Paged(paged) => paged.change(way, change),
+            Self::Paged(paged) => paged.change(way, change, edit),
         };
         debug_assert!(
             changed.is_some(),

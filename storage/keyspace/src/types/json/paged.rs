@@ -10,6 +10,7 @@ use std::ops::Range;
 use super::names::NameIndex;
 use super::packed::{self, Container, PackedChange, PackedChildren, PackedLink, Spot};
 use super::value::Json;
+use crate::types::Edit;
 
 /// A page beyond this is split. Only a page with one long string or name stays larger.
 pub const PAGE_MAX_BYTES: usize = 2048;
@@ -120,7 +121,24 @@ impl Paged {
     }
 
     /// Changes the value at the end of a way. `None` if there is no such value. The root cannot be replaced here.
-    pub(super) fn change(&mut self, mut way: &[u32], change: &PackedChange<'_>) -> Option<()> {
+    pub(super) fn change(
+        &mut self,
+        way: &[u32],
+        change: &PackedChange<'_>,
+        edit: &mut Edit<'_>,
+    ) -> Option<()> {
+        let first_added = self.next_id;
+        let changed = self.change_at(way, change, edit);
+        (first_added..self.next_id).for_each(|id| self.save(id, edit));
+        changed
+    }
+
+    fn change_at(
+        &mut self,
+        mut way: &[u32],
+        change: &PackedChange<'_>,
+        edit: &mut Edit<'_>,
+    ) -> Option<()> {
         let mut id = packed::linked(&self.root)?;
         while let [position, rest @ ..] = way {
             way = rest;
@@ -134,45 +152,51 @@ impl Paged {
                     id = inner
                 }
                 replaced => {
-                    self.edit_page(page_id, |page| spot.change(page, change))??;
+                    self.edit_page(page_id, edit, |page| spot.change(page, change))??;
                     if let Some(replaced) = replaced {
-                        self.remove_branch(replaced);
+                        self.remove_branch(replaced, edit);
                     }
-                    return self.split_if_full(id, nth);
+                    return self.split_if_full(id, nth, edit);
                 }
             }
         }
         match change {
             PackedChange::Replace(_) => None,
             PackedChange::Splice(positions, new) => {
-                self.remove_children(id, std::slice::from_ref(positions))?;
-                self.insert_children(id, positions.start, new)
+                self.remove_children(id, std::slice::from_ref(positions), edit)?;
+                self.insert_children(id, positions.start, new, edit)
             }
-            PackedChange::Remove(ranges) => self.remove_children(id, ranges),
-            &PackedChange::SwapRemove(position) => self.swap_remove(id, position),
+            PackedChange::Remove(ranges) => self.remove_children(id, ranges, edit),
+            &PackedChange::SwapRemove(position) => self.swap_remove(id, position, edit),
         }
     }
 
     /// Removes a member. It changes places with the last one first, so no other position changes.
-    fn swap_remove(&mut self, id: u64, position: usize) -> Option<()> {
+    fn swap_remove(&mut self, id: u64, position: usize, edit: &mut Edit<'_>) -> Option<()> {
         let last = self.branch(id)?.len().checked_sub(1)?;
         if position < last {
             let (name, value) = self.child(id, last)?;
-            let removed = self.replace_member(id, position, &[name, value].concat())?;
-            self.replace_member(id, last, &removed)?;
+            let removed = self.replace_member(id, position, &[name, value].concat(), edit)?;
+            self.replace_member(id, last, &removed, edit)?;
         }
-        self.remove_children(id, std::slice::from_ref(&(last..last + 1)))?;
+        self.remove_children(id, std::slice::from_ref(&(last..last + 1)), edit)?;
         match position < last {
-            true => self.split_if_full(id, self.branch(id)?.locate(position).0),
+            true => self.split_if_full(id, self.branch(id)?.locate(position).0, edit),
             false => Some(()),
         }
     }
 
     /// Returns the old member. The branch to which it may link stays.
-    fn replace_member(&mut self, id: u64, position: usize, new: &[u8]) -> Option<Vec<u8>> {
+    fn replace_member(
+        &mut self,
+        id: u64,
+        position: usize,
+        new: &[u8],
+        edit: &mut Edit<'_>,
+    ) -> Option<Vec<u8>> {
         let (branch, object) = (self.branch(id)?, Container::Object);
         let (nth, at) = branch.locate(position);
-        let old = self.splice_page(branch.pages.get(nth)?.id, object, at..at + 1, new)?;
+        let old = self.splice_page(branch.pages.get(nth)?.id, object, at..at + 1, new, edit)?;
         self.names.remove(id, position, object.children(&old));
         self.names.add(id, position, object.children(new));
         Some(old)
@@ -185,8 +209,9 @@ impl Paged {
         container: Container,
         children: Range<usize>,
         new: &[u8],
+        edit: &mut Edit<'_>,
     ) -> Option<Vec<u8>> {
-        self.edit_page(page, |page| {
+        self.edit_page(page, edit, |page| {
             let span = container.span(page, children);
             let old = page.get(span.clone()).unwrap_or_default().to_vec();
             packed::splice(page, span, new);
@@ -194,21 +219,34 @@ impl Paged {
         })
     }
 
-    fn edit_page<R>(&mut self, id: u64, edit: impl FnOnce(&mut Vec<u8>) -> R) -> Option<R> {
+    fn edit_page<R>(
+        &mut self,
+        id: u64,
+        edit: &mut Edit<'_>,
+        change: impl FnOnce(&mut Vec<u8>) -> R,
+    ) -> Option<R> {
+        self.save(id, edit);
         let page = self.pages.get_mut(&id)?;
         self.bytes -= page.len();
-        let result = edit(page);
+        let result = change(page);
         page.shrink_to(page.len() + page.len() / 8);
         self.bytes += page.len();
         self.unwritten.insert(id);
         Some(result)
     }
 
-    fn insert_children(&mut self, id: u64, position: usize, new: &[u8]) -> Option<()> {
+    fn insert_children(
+        &mut self,
+        id: u64,
+        position: usize,
+        new: &[u8],
+        edit: &mut Edit<'_>,
+    ) -> Option<()> {
         if new.is_empty() {
             return Some(());
         }
         if self.branch(id)?.pages.is_empty() {
+            self.save(id, edit);
             let first = self.add_page(Vec::new(), 0);
             self.branches.get_mut(&id)?.pages.push(first);
             self.unwritten.insert(id);
@@ -221,30 +259,39 @@ impl Paged {
         let page = page.id;
         branch.number_from(nth);
         self.names.add(id, position, container.children(new));
-        self.splice_page(page, container, at..at, new)?;
-        self.split_if_full(id, nth)
+        self.splice_page(page, container, at..at, new, edit)?;
+        self.split_if_full(id, nth, edit)
     }
 
     /// The ranges descend, so the start of a page holds for as long as it is needed, and the pages are numbered only once.
-    fn remove_children(&mut self, id: u64, ranges: &[Range<usize>]) -> Option<()> {
+    fn remove_children(
+        &mut self,
+        id: u64,
+        ranges: &[Range<usize>],
+        edit: &mut Edit<'_>,
+    ) -> Option<()> {
         let mut first_changed = None;
         for positions in ranges.iter().filter(|positions| !positions.is_empty()) {
             let (mut nth, mut at) = self.branch(id)?.locate(positions.start);
             first_changed = Some(nth);
             let mut left = positions.len();
             while left > 0
-                && let Some(count) = self.remove_from_page(id, nth, at..at + left)
+                && let Some(count) = self.remove_from_page(id, nth, at..at + left, edit)
             {
                 (nth, at, left) = (nth + 1, 0, left - count);
             }
         }
         if let Some(first) = first_changed {
+            let changed = self.branch(id)?.pages.get(first..)?;
+            if edit.former().is_some() && changed.iter().any(|page| page.len == 0) {
+                self.save(id, edit);
+            }
             let branch = self.branches.get_mut(&id)?;
             let emptied = branch.pages.extract_if(first.., |page| page.len == 0);
             let emptied: Vec<_> = emptied.collect();
             branch.number_from(first);
             for page in emptied {
-                self.remove_page(page.id);
+                self.remove_page(page.id, edit);
                 self.unwritten.insert(id);
             }
         }
@@ -252,21 +299,27 @@ impl Paged {
     }
 
     /// Removes the given children that are in the page at `nth`, and returns their number. `None` after the last page.
-    fn remove_from_page(&mut self, id: u64, nth: usize, children: Range<usize>) -> Option<usize> {
+    fn remove_from_page(
+        &mut self,
+        id: u64,
+        nth: usize,
+        children: Range<usize>,
+        edit: &mut Edit<'_>,
+    ) -> Option<usize> {
         let branch = self.branches.get_mut(&id)?;
         let (container, page) = (branch.container, branch.pages.get_mut(nth)?);
         let count = children.end.min(page.len).saturating_sub(children.start);
         page.len -= count;
         let (page, position) = (page.id, page.start + children.start);
         if count > 0 {
-            let removed = self.splice_page(page, container, children, &[])?;
-            self.forget_children(id, position, container.children(&removed));
+            let removed = self.splice_page(page, container, children, &[], edit)?;
+            self.forget_children(id, position, container.children(&removed), edit);
         }
         Some(count)
     }
 
     /// Replaces a page that has grown too large by several. Large children become branches.
-    fn split_if_full(&mut self, id: u64, nth: usize) -> Option<()> {
+    fn split_if_full(&mut self, id: u64, nth: usize, edit: &mut Edit<'_>) -> Option<()> {
         let branch = self.branch(id)?;
         let (container, page) = (branch.container, *branch.pages.get(nth)?);
         let is_one_string = |bytes| {
@@ -276,7 +329,8 @@ impl Paged {
         if self.page(page.id).len() <= PAGE_MAX_BYTES || is_one_string(self.page(page.id)) {
             return Some(());
         }
-        let bytes = self.remove_page(page.id);
+        self.save(id, edit);
+        let bytes = self.remove_page(page.id, edit);
         let pages = self.add_pages(container.children(&bytes));
         let branch = self.branches.get_mut(&id)?;
         branch.pages.splice(nth..=nth, pages);
@@ -334,14 +388,16 @@ impl Paged {
         PageRef { id, start: 0, len }
     }
 
-    fn remove_page(&mut self, id: u64) -> Vec<u8> {
+    fn remove_page(&mut self, id: u64, edit: &mut Edit<'_>) -> Vec<u8> {
+        self.save(id, edit);
         let bytes = self.pages.remove(&id).unwrap_or_default();
         self.bytes -= bytes.len();
         self.unwritten.insert(id);
         bytes
     }
 
-    fn remove_branch(&mut self, id: u64) {
+    fn remove_branch(&mut self, id: u64, edit: &mut Edit<'_>) {
+        self.save(id, edit);
         let Some(Branch {
             container, pages, ..
         }) = self.branches.remove(&id)
@@ -351,16 +407,22 @@ impl Paged {
         };
         self.unwritten.insert(id);
         for page in pages {
-            let bytes = self.remove_page(page.id);
-            self.forget_children(id, page.start, container.children(&bytes));
+            let bytes = self.remove_page(page.id, edit);
+            self.forget_children(id, page.start, container.children(&bytes), edit);
         }
     }
 
     /// Drops the names and branches of children that a branch had from the position `first` on.
-    fn forget_children(&mut self, id: u64, first: usize, children: PackedChildren<'_>) {
+    fn forget_children(
+        &mut self,
+        id: u64,
+        first: usize,
+        children: PackedChildren<'_>,
+        edit: &mut Edit<'_>,
+    ) {
         self.names.remove(id, first, children.clone());
         for id in children.filter_map(|(_, value)| packed::linked(value)) {
-            self.remove_branch(id);
+            self.remove_branch(id, edit);
         }
     }
 }

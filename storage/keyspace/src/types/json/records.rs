@@ -84,6 +84,16 @@ impl Paged {
         true
     }
 
+    /// Saves a page or a branch that is about to change, or notes that it is new.
+    pub(super) fn save(&self, id: u64, edit: &mut Edit<'_>) {
+        edit.save_former(|former| {
+            if id >= self.first_new_id || !self.put(id, former) {
+                let (hash, rest) = key_of(id);
+                former.delete(hash, &rest);
+            }
+        });
+    }
+
     /// Rebuilds the counts and names from the records.
     fn count(&mut self) -> Result<()> {
         (self.names, self.bytes) = (NameIndex::default(), 0);

@@ -5,11 +5,14 @@
 use storage::Result;
 
 use super::{PageKey, PageRun, PageSource, Paged, Pages};
+use crate::types::RecordChanges;
 
 /// A paged value to change. Nothing is undone, so a command checks all that can refuse it first.
 pub struct PagesMut<'a> {
     value: &'a mut Paged,
     disk: Option<&'a dyn PageSource>,
+    /// Collects the former pages for a savepoint.
+    former: Option<&'a mut RecordChanges>,
     is_changed: bool,
 }
 
@@ -18,6 +21,18 @@ impl Paged {
     #[inline]
     pub fn pages_mut(&mut self) -> PagesMut<'_> {
         self.pages_mut_above(None)
+    }
+
+    /// Like [`Self::pages_mut`], and saves each page in `former` before it changes.
+    #[inline]
+    pub(crate) fn pages_mut_saving<'a>(
+        &'a mut self,
+        former: Option<&'a mut RecordChanges>,
+    ) -> PagesMut<'a> {
+        PagesMut {
+            former,
+            ..self.pages_mut()
+        }
     }
 
     /// To change a part, with the records that it lacks.
@@ -30,6 +45,7 @@ impl Paged {
         PagesMut {
             value: self,
             disk,
+            former: None,
             is_changed: false,
         }
     }
@@ -103,6 +119,7 @@ impl PagesMut<'_> {
         }
         debug_assert!(is_discarded || keys.len() == run.totals.pages);
         for key in keys {
+            self.save(&key);
             self.value.release(&key);
             self.value.removed.insert(key);
         }
@@ -112,7 +129,19 @@ impl PagesMut<'_> {
         Ok(())
     }
 
+    #[inline]
+    fn save(&mut self, key: &PageKey) {
+        if let Some(former) = &mut self.former {
+            let (hash, rest) = key.split();
+            match self.value.pages.get(key) {
+                Some(page) => former.note(hash, &rest, Some(&[&page.bytes.0])),
+                None => former.note(hash, &rest, None),
+            }
+        }
+    }
+
     fn change_page(&mut self, key: PageKey, change: &mut dyn FnMut(&mut Vec<u8>)) -> Result<()> {
+        self.save(&key);
         let value = &mut *self.value;
         let Some(page) = value.pages.get_mut(&key) else {
             let bytes = self.read().find(&key)?.map(|page| page.to_vec());

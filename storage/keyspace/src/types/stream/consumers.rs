@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::group::{Consumer, Group, Pending};
 use super::id::StreamId;
+use super::load::GROUP;
 use super::{NAMED_BYTES, Stream, StreamLog};
 use crate::types::edit::Edit;
 
@@ -15,7 +16,9 @@ impl StreamLog {
             self.unwritten_group = Some(Arc::clone(self.groups.get_key_value(name)?.0));
         }
         let group = self.groups.get_mut(name)?;
+        edit.save_former(|former| group.put(name, former));
         if group.state.is_none() && edit.limits().serves_backlogs {
+            edit.save_former(|former| group.put_consumers(former));
             // Indexing many entries at once could take more memory than the node has.
             group.begin_counting(false);
             group.put_consumers(edit);
@@ -51,9 +54,14 @@ impl Stream {
         edit: &mut Edit<'_>,
     ) -> bool {
         let log = &mut *self.0;
-        log.push_group(name, Group::new(last_id, entries_read))
-            .is_some()
-            && log.change_group(name, edit).is_some()
+        if log
+            .push_group(name, Group::new(last_id, entries_read))
+            .is_none()
+        {
+            return false;
+        }
+        edit.save_former(|former| former.delete(GROUP, name));
+        log.change_group(name, edit).is_some()
     }
 
     /// Removes a group with all that it has. True if it was there.
@@ -63,6 +71,7 @@ impl Stream {
         let Some(group) = log.groups.remove(name) else {
             return false;
         };
+        edit.save_former(|former| group.write_all(name, former));
         group.delete(name, edit);
         let names = group
             .consumers
@@ -111,6 +120,7 @@ impl Stream {
         let Some(group) = self.0.change_group(name, edit) else {
             return false;
         };
+        group.save_consumer(consumer, edit);
         let is_new = !group.consumers.contains_key(consumer);
         if is_new {
             let mut new = Consumer::default();
@@ -148,6 +158,7 @@ impl Stream {
             .get(consumer)?
             .pending_len();
         let group = self.0.change_group(name, edit)?;
+        group.save_consumer(consumer, edit);
         for id in std::mem::take(&mut group.consumers.get_mut(consumer)?.pending) {
             group.take(id, edit);
         }

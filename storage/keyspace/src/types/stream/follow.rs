@@ -65,7 +65,10 @@ impl StreamLog {
 
     pub(super) fn set_consumer_record(&mut self, rest: &[u8], record: Option<&[u8]>) -> Option<()> {
         let (number, consumer) = rest.split_first_chunk()?;
-        let (name, mut numbers) = self.group_numbered(u64::from_be_bytes(*number))?;
+        let Some((name, mut numbers)) = self.group_numbered(u64::from_be_bytes(*number)) else {
+            // It has gone with its group.
+            return record.is_none().then_some(());
+        };
         let group = self.groups.get_mut(&name[..])?;
         let mut pending = BTreeSet::new();
         if let Some(before) = group.consumers.remove(consumer) {
@@ -87,7 +90,9 @@ impl StreamLog {
         record: Option<&[u8]>,
     ) -> Option<()> {
         let (number, id) = rest.split_first_chunk()?;
-        let (name, mut numbers) = self.group_numbered(u64::from_be_bytes(*number))?;
+        let Some((name, mut numbers)) = self.group_numbered(u64::from_be_bytes(*number)) else {
+            return record.is_none().then_some(());
+        };
         let group = self.groups.get_mut(&name[..])?;
         let id = StreamId::from_bytes(*id.first_chunk()?);
         // The record of its other kind may be gone, while the entry stays.

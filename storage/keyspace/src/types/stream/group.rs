@@ -247,6 +247,7 @@ impl Group {
         let Some(gone) = self.remove(id) else {
             return false;
         };
+        edit.save_former(|former| self.put_pending(id, &gone, former));
         self.change_consumer(&gone.consumer, edit);
         self.delete_pending(id, &gone, edit);
         true

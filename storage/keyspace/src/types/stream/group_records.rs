@@ -348,6 +348,14 @@ impl Group {
         );
     }
 
+    /// Saves a consumer that is about to be added, changed or removed.
+    pub(super) fn save_consumer(&self, name: &[u8], edit: &mut Edit<'_>) {
+        edit.save_former(|former| match self.consumers.get(name) {
+            Some(consumer) => self.put_consumer(name, consumer, former),
+            None => former.delete(CONSUMER, &rest(&[self.number], name)),
+        });
+    }
+
     /// Puts the records of a pending entry, which has none yet.
     pub(super) fn put_pending(&self, id: StreamId, pending: &Pending, edit: &mut Edit<'_>) {
         let value = [

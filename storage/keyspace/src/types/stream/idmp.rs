@@ -321,6 +321,10 @@ impl Idmp {
 
     /// Removes a message, and its producer with the last one.
     fn forget(&mut self, place: MessageNumbers, edit: &mut Edit<'_>) -> Option<()> {
+        edit.save_former(|former| {
+            self.put_producer(place.0, former);
+            self.put_message(place, former);
+        });
         let gone = self.take_message(place)?;
         edit.delete(MESSAGE, &place_bytes(place));
         edit.delete(INDEX, &gone.name.0);
@@ -352,6 +356,7 @@ impl Idmp {
     /// Removes the oldest message of a producer that has no room for another.
     fn make_room(&mut self, producer: &[u8], edit: &mut Edit<'_>) -> Option<()> {
         let number = self.number_of(0, producer)?;
+        edit.save_former(|former| self.put_producer(number, former));
         let (&oldest, _) = self.of_producer(number).next()?;
         let producer = self.producers.get_mut(&number)?;
         if producer.len >= self.head.window.max_size {
@@ -398,6 +403,11 @@ impl Stream {
         let Some(place) = idmp.push(producer, name, id) else {
             return;
         };
+        // A producer that existed is saved already.
+        edit.save_former(|former| {
+            former.delete(PRODUCER, &place.0.to_be_bytes());
+            former.delete(MESSAGE, &place_bytes(place));
+        });
         if let Some(new) = idmp.producers.get(&place.0).filter(|it| it.len == 1) {
             edit.put(INDEX, &new.name.0, &[&place.0.to_le_bytes()]);
         }

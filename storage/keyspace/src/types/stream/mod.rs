@@ -182,6 +182,7 @@ impl Stream {
                 }
                 let names = fields.iter().map(|[name, _]| *name);
                 let node = Node::new(id, names);
+                edit.save_former(|former| load::delete_node(id, former));
                 log.insert_node(node);
                 id
             }
@@ -250,7 +251,7 @@ impl Stream {
         };
         if node.live() == 1 {
             log.remove_node(first, edit);
-        } else if log.is_to_be_written(first, node) {
+        } else if edit.former().is_some() || log.is_to_be_written(first, node) {
             log.change_node(first, edit, |node| node.delete_marked(&[mark]));
         } else {
             log.delete_alone(first, id, mark, edit);
@@ -323,6 +324,7 @@ impl StreamLog {
         edit: &mut Edit<'_>,
         change: impl FnOnce(&mut Node),
     ) {
+        self.save_node(first, edit);
         if self.change_in_memory(first, change) {
             edit.changed();
             if self.unwritten != Some(first) {
@@ -330,6 +332,15 @@ impl StreamLog {
                 self.unwritten = Some(first);
             }
         }
+    }
+
+    #[inline]
+    fn save_node(&self, first: StreamId, edit: &mut Edit<'_>) {
+        edit.save_former(|former| {
+            if let Some(node) = self.nodes.get(&first) {
+                load::put_node(node, former);
+            }
+        });
     }
 
     /// Whether deleting an entry of this node rewrites the node.
@@ -375,6 +386,7 @@ impl StreamLog {
     }
 
     fn remove_node(&mut self, first: StreamId, edit: &mut Edit<'_>) {
+        self.save_node(first, edit);
         if let Some(node) = self.take_node(first) {
             if self.unwritten == Some(first) {
                 self.unwritten = None;

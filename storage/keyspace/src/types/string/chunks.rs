@@ -130,6 +130,10 @@ impl ChunkedString {
     }
 
     fn write_chunk(&mut self, number: usize, from: usize, bytes: &[u8], edit: &mut Edit<'_>) {
+        edit.save_former(|former| match self.chunk(number) {
+            Some(chunk) => former.put_shared(number as u32, chunk),
+            None => former.delete(number as u32, &[]),
+        });
         if self.unwritten != Some(number) {
             self.write_unwritten(edit);
             self.unwritten = Some(number);

@@ -101,8 +101,9 @@ impl StringValue {
 
     /// Becomes another string.
     pub fn replace(&mut self, bytes: &[u8], edit: &mut Edit<'_>) {
-        if let Self::Flat(own) = self {
-            edit.overwrites(own, 0..own.len());
+        match self {
+            Self::Flat(own) => edit.overwrites(own, 0..own.len()),
+            Self::Chunks(chunks) => edit.save_whole(&**chunks),
         }
         if bytes.len() > edit.limits().string_max_flat_bytes {
             edit.begin();

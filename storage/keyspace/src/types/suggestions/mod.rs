@@ -117,6 +117,7 @@ impl Suggestions {
 
     /// Adds a string, or changes its score. An empty payload keeps the old one.
     pub fn set(&mut self, text: &[u8], score: f32, payload: &[u8], edit: &mut Edit<'_>) {
+        self.save(text, edit);
         let old = self.get(text);
         let payload = old
             .filter(|_| payload.is_empty())
@@ -130,11 +131,20 @@ impl Suggestions {
 
     /// Removes a string. True if it was there.
     pub fn remove(&mut self, text: &[u8], edit: &mut Edit<'_>) -> bool {
+        self.save(text, edit);
         let was_there = self.store(text, None);
         if was_there {
             edit.delete(edit.hash(text), text);
         }
         was_there
+    }
+
+    fn save(&self, text: &[u8], edit: &mut Edit<'_>) {
+        edit.save_former(|former| {
+            if let Some(old) = self.get(text) {
+                former.put(former.hash(text), text, &[&old.record()]);
+            }
+        });
     }
 
     /// Sets or removes a record in memory only. True if the string had one.

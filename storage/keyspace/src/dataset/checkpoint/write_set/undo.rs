@@ -13,6 +13,7 @@ use smallvec::SmallVec;
 use super::{ChunkedRecords, LARGE, SHARED, SharedValue};
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::RecordKey;
+use crate::types::RecordChanges;
 
 /// A log that has grown beyond this many bytes is freed, instead of being kept for the next savepoint.
 const KEPT_BYTES: usize = 64 << 10;
@@ -63,6 +64,8 @@ pub(crate) struct UndoLog {
     large: BTreeMap<Box<[u8]>, Option<SavedLarge>>,
     /// The key of the large string that is being changed in place.
     pub(crate) edited: Option<Box<[u8]>>,
+    /// The former records of the collection that is being edited, if it has no records.
+    pub(crate) former: Option<RecordChanges>,
 }
 
 impl UndoLog {
@@ -99,6 +102,11 @@ impl UndoLog {
     /// Notes that a key without a record is about to change. Returns false if it has changed before.
     pub(crate) fn note_without_record(&mut self, at: Position, key: &[u8]) -> bool {
         self.note_first(at, [key, &[]], false, |_| Former::Deleted)
+    }
+
+    /// Notes that a large string without a record is about to change. [`Self::note_large`] must follow.
+    pub(crate) fn note_marked(&mut self, at: Position, key: &[u8]) {
+        self.note_first(at, [key, &[]], false, |_| Former::Marked);
     }
 
     /// Saves what `former` returns, unless the name is noted already. Returns whether it was not.

@@ -14,7 +14,7 @@ use super::Databases;
 use crate::dataset::Dataset;
 use crate::dataset::checkpoint::write_set::{Indexes, SearchIndex};
 use crate::dataset::format::record::PhysicalDb;
-use crate::dataset::memory::database::Garbage;
+use crate::dataset::memory::database::{Database, Garbage};
 
 impl Dataset {
     /// The search indexes of a database.
@@ -128,6 +128,21 @@ impl Databases {
         let kept = self.take_indexes(db);
         self.flush(db, index);
         self.change_indexes(db, |it| *it = kept);
+    }
+
+    /// Like [`Self::flush_keys`], but returns the database as it was, without its indexes.
+    pub(crate) fn set_keys_aside(&mut self, db: PhysicalDb, index: LogIndex) -> Database {
+        let kept = self.take_indexes(db);
+        let former = self.of_mut(db).set_aside(index);
+        self.change_indexes(db, |it| *it = kept);
+        former
+    }
+
+    /// Undoes [`Self::set_keys_aside`]. The database has no indexes afterwards.
+    pub(crate) fn put_keys_back(&mut self, db: PhysicalDb, former: Database) {
+        self.take_indexes(db);
+        let newer = std::mem::replace(self.of_mut(db), former);
+        self.discard(newer);
     }
 
     /// The definitions of a database, which have the number `number`.

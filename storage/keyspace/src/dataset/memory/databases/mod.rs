@@ -62,6 +62,11 @@ impl Databases {
         self.garbage.push(garbage);
     }
 
+    /// Frees the contents of a database that was set aside, on another thread.
+    pub(crate) fn discard(&mut self, mut database: Database) {
+        self.garbage.push(database.flush(database.flushed_at));
+    }
+
     /// The objects of flushed databases and old indexes that wait for [`Self::take_garbage`].
     pub(crate) fn garbage_objects(&self) -> u64 {
         self.garbage.iter().map(Garbage::objects).sum()
