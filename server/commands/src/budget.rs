@@ -11,11 +11,14 @@
 //! An entry carries its leader's limit; below [`storage::level::BOUNDED_COMMANDS`] it has no limit. All replicas must refuse the same
 //! commands. So estimates depend only on the arguments and the data, never on which keys are in memory. Changing one needs a new level.
 
+mod own_limits;
+
 use keyspace::dataset::{Object, Txn, View};
 use keyspace::types::Item;
 use resp::{Mark, Writer};
-use storage::level::BUDGETED_DUMPS;
+use storage::level::{BUDGETED_DUMPS, UNDONE_AT_LIMITS};
 
+pub use self::own_limits::own_limit_in;
 use super::error::{CommandError, CommandResult};
 use super::spec::{DataCommand, Flags, Group};
 
@@ -237,6 +240,26 @@ pub fn reserve_small_collections(
         // The edited buffer has room to grow, or the write set has a copy.
         bytes => reserve_in(txn, key, 2 * bytes, 2 * bytes),
     })
+}
+
+/// Reserves the memory for undoing a change inside a large list or stream, which saves a whole node. The undo of other commands saves the
+/// pages that they reserve anyway, or elements that leave the value. Only scripts and transactions call this.
+#[inline]
+pub fn reserve_undo(txn: &mut Txn<'_>, command: &DataCommand, args: &[&[u8]]) -> CommandResult {
+    /// The nodes of a larger value have records, so a savepoint needs no copies of its own.
+    const MOST_BYTES: usize = 1 << 20;
+    let node_bytes = match command.spec.name {
+        "lset" | "linsert" | "lrem" => 1 << 10,
+        "xdel" | "xdelex" | "xackdel" => 4 << 10,
+        _ => return Ok(()),
+    };
+    let Some(key) = args.get(1).filter(|_| txn.level() >= UNDONE_AT_LIMITS) else {
+        return Ok(());
+    };
+    match flat_bytes_at(txn, key)? {
+        0 => reserve_in(txn, key, node_bytes, MOST_BYTES),
+        _ => Ok(()),
+    }
 }
 
 /// Refuses a read that would copy too many `bytes` of a string or filter. Gaps in the value take no memory until they are copied. Outside a

@@ -4,6 +4,7 @@
 //! a saved copy of the arena's contents, and is restored before each run. So a script sees nothing that an earlier script left, and there
 //! is nothing to free.
 
+use crate::call::Call;
 use crate::ffi;
 use std::ffi::c_void;
 use std::ops::Range;
@@ -263,6 +264,22 @@ pub(crate) fn block_size(size: usize) -> usize {
     class(size).1
 }
 
+/// Fails an allocation, and tells the host of the running script.
+///
+/// # Safety
+///
+/// The header's context must be null, or the running [`Call`].
+#[cold]
+unsafe fn refuse(header: &Header) -> *mut c_void {
+    // SAFETY: as promised by the caller. The host is idle, because it never allocates in the arena.
+    if let Some(call) = unsafe { header.context.cast::<Call<'_>>().as_mut() } {
+        call.host.note_limit(
+            "ERR not enough memory: the values of a script may take command-max-memory, and at most 256 MB",
+        );
+    }
+    null_mut()
+}
+
 /// Lua's allocator. Large blocks cost fuel, because clearing and copying them takes time.
 ///
 /// # Safety
@@ -281,7 +298,7 @@ pub(crate) unsafe extern "C-unwind" fn allocate(
         let mut to: *mut u8 = null_mut();
         if new > 0 {
             if new > LIMIT {
-                return null_mut();
+                return refuse(header);
             }
             let (list, size) = class(new);
             if !block.is_null() && class(old).1 == size {
@@ -294,7 +311,7 @@ pub(crate) unsafe extern "C-unwind" fn allocate(
                 to = start.add(header.end);
                 header.end += size;
             } else {
-                return null_mut();
+                return refuse(header);
             }
             ffi::script_charge_block(new);
         }

@@ -117,6 +117,9 @@ pub trait Host {
         usize::MAX
     }
 
+    /// Called when the script reaches a limit that Redis does not have. The script gets an error, which it may catch.
+    fn note_limit(&mut self, _error: &str) {}
+
     /// Called about once per million units of fuel.
     ///
     /// # Errors

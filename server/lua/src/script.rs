@@ -215,7 +215,9 @@ extern "C-unwind" fn execute(lua: Stack) -> c_int {
     };
     if answer.write().is_err() {
         task.reply.truncate(start);
-        task.reply.error("ERR the script's reply is too long");
+        const TOO_LONG: &str = "ERR the script's reply is too long";
+        task.reply.error(TOO_LONG);
+        call.host.note_limit(TOO_LONG);
         task.ending = Ending::Failed {
             is_of_command: false,
         };

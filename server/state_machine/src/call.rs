@@ -1,6 +1,6 @@
 //! Runs a data command: on a view under the shared lock, or in the transaction of a log entry.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -30,6 +30,7 @@ use crate::script::called::{AllCalled, Called};
 use crate::script::caller::Caller;
 use crate::script::long_run::LongRun;
 use crate::script::renames::Renames;
+use crate::script::undo::Abort;
 use crate::script::{self, LongReadPolicy};
 
 /// A data command with its arguments.
@@ -80,8 +81,8 @@ pub struct ApplyContext<'r> {
     pub is_of_primary: bool,
     /// Collects the writes for Redis replicas, if there are any.
     pub effects: Option<&'r RefCell<Effects>>,
-    /// A script sets this error to have its atomic unit undone. It may do so only after a savepoint.
-    pub abort: &'r Cell<Option<&'static str>>,
+    /// Decides whether the present script or transaction is undone.
+    pub abort: &'r Abort,
 }
 
 impl ApplyContext<'_> {

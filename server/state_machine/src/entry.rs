@@ -1,6 +1,6 @@
 //! The start and the end of an entry's execution. [`Execution`] has its requests.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 
 use base::acl::databases::DbCount;
 use bytes::{Bytes, BytesMut};
@@ -14,6 +14,7 @@ use storage::level::Level;
 use storage::proto::command::{ExpiredKey, Lack, RaftCmdRequest, RaftCmdResponse, RequestHeader};
 
 use crate::events::invalidations::Invalidations;
+use crate::script::undo::Abort;
 use crate::waits::blocked_clients::EntryWaiters;
 use crate::{
     ApplyContext, COMMANDS_PER_ANSWER, EntryResponses, Execution, Machine, database,
@@ -143,7 +144,7 @@ impl Machine {
                 may_run_again: header.may_run_again,
                 is_of_primary: false,
                 effects: effects.as_ref(),
-                abort: &Cell::new(None),
+                abort: &Abort::default(),
             },
             txn,
             replies: BytesMut::with_capacity(REPLIES_BYTES),

@@ -716,10 +716,11 @@ impl Execution<'_, '_> {
             return Ok(());
         }
         let is_undoable = call.runs_script()
-            && request.transaction.is_none()
-            && script::undo::applies_to(self.txn.dataset());
+            && self.undoable_from.is_none()
+            && (script::undo::applies_at_limits(self.txn.dataset())
+                || script::undo::applies_to(self.txn.dataset()));
         if is_undoable {
-            self.begin_undoable();
+            self.begin_undoable(script::undo::Unit::Script);
         }
         let held_bytes = self.replies.len();
         let mut out = Writer::new(&mut self.replies, protocol(request.protocol));

@@ -10,6 +10,7 @@ use storage::proto::command::{Published, Request, Transaction};
 use storage::shard::has_hash_tag;
 
 use crate::request::framing;
+use crate::script::undo::{self, Unit};
 use crate::{Call, Execution, RegionEvent, database, protocol, script};
 
 /// Whether a request is a transaction that publishes messages. They reach subscribers only through the log.
@@ -73,16 +74,22 @@ impl Execution<'_, '_> {
         }
         let (may_stray, linked) = self.find_straying(request, transaction)?;
         let (executed, left) = (Cell::new(0), Cell::new(&transaction.published[..]));
+        // An import must learn which of its commands has failed.
+        let is_limited =
+            undo::applies_at_limits(self.txn.dataset()) && !transaction.suspends_expiry;
         let head = |execution: &mut Self, commands| {
             if !execution.leaves_out(request) {
                 let next = linked.get(linked.partition_point(|at| *at < executed.get()));
                 let is_linked = next.is_some_and(|at| ((at - executed.get()) as usize) < commands);
-                if may_stray || is_linked {
-                    execution.begin_undoable();
+                // One command alone is whole or absent anyway. It may be a plain command of a pipeline, which gets no EXECABORT.
+                if is_limited && commands + transaction.published.len() > 1 {
+                    execution.begin_undoable(Unit::Transaction);
+                } else if may_stray || is_linked {
+                    execution.begin_undoable(Unit::Script);
                 }
                 if is_linked {
-                    // No command runs: WATCH would take undone writes as changes.
-                    execution.context.abort.set(Some(script::undo::LINKED));
+                    // No command runs.
+                    execution.context.abort.set(undo::LINKED);
                 }
                 Writer::new(&mut execution.replies, protocol(request.protocol)).array(commands);
             }
@@ -105,7 +112,7 @@ impl Execution<'_, '_> {
                 .flatten()
                 .map(|call| call.command.handler)
             {
-                _ if execution.context.abort.get().is_some() => {}
+                _ if execution.context.abort.is_due() => {}
                 Some(DataHandler::Program(program)) => {
                     let mut out = Writer::new(&mut execution.replies, protocol(request.protocol));
                     script::write_killed(program, &mut out);
@@ -137,7 +144,7 @@ impl Execution<'_, '_> {
         transaction: &Transaction,
     ) -> storage::Result<(bool, Vec<u32>)> {
         let (dataset, mut may_stray, mut linked) = (self.txn.dataset(), false, Vec::new());
-        if script::undo::applies_to(dataset) {
+        if undo::applies_to(dataset) {
             for (at, command) in (0..).zip(commands(request, transaction)) {
                 let (db, args) = command?;
                 let call = Call::of(&args)?;

@@ -2,6 +2,9 @@
 //!
 //! `UNDO_SEEDS=100..900` runs other seeds.
 
+mod limits;
+mod values;
+
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};

@@ -163,6 +163,17 @@ impl Client {
         show(&self.call(words))
     }
 
+    /// The bytes that arrive until `end` is among them, as text.
+    pub(crate) fn bytes_until(&mut self, end: &[u8]) -> String {
+        let mut received = Vec::new();
+        while !received.ends_with(end) {
+            let mut byte = [0];
+            self.stream.read_exact(&mut byte).expect("more bytes");
+            received.extend(byte);
+        }
+        received.escape_ascii().to_string()
+    }
+
     /// Everything until the server closes, as it came.
     pub(crate) fn rest(&mut self) -> Vec<u8> {
         let mut received = Vec::new();

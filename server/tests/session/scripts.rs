@@ -344,8 +344,98 @@ fn a_script_that_writes_ends_after_the_work_that_is_allowed() {
         "while true do redis.call('incr', 'turns') redis.call('lrem', 'jobs', 0, 'absent') end";
     let ended = eval(&mut client, endless, &[], &[]);
     assert!(ended.contains("script-max-work-ms allows (50)"), "{ended}");
-    let turns: u32 = client.text("GET turns").parse().expect("its writes stay");
+    assert_eq!(client.text("EXISTS turns"), "0");
+    let stats = client.text("INFO commandstats");
+    let calls = stats
+        .split_once("cmdstat_lrem:calls=")
+        .expect("its calls count")
+        .1;
+    let turns: u32 = calls
+        .split(',')
+        .next()
+        .and_then(|it| it.parse().ok())
+        .expect("a number");
     assert!((100..500).contains(&turns), "{turns}");
+}
+
+#[test]
+fn nobody_notices_a_script_or_transaction_that_a_limit_has_undone() {
+    let node = Node::start(&[
+        "--command-max-memory",
+        "1mb",
+        "--notify-keyspace-events",
+        "E$lgh",
+    ]);
+    let [
+        mut client,
+        mut watcher,
+        mut blocked,
+        mut subscriber,
+        mut replica,
+    ] = [(); 5].map(|()| node.connect());
+    for command in [
+        "FT.CREATE i SCHEMA t TEXT",
+        "HSET doc t old",
+        "SETRANGE huge 9000000 x",
+        "SET k 1",
+    ] {
+        client.text(command);
+    }
+    assert_eq!(watcher.text("WATCH k doc jobs"), "OK");
+    blocked.send(b"BLPOP jobs 0\r\n");
+    until("a blocked client", || {
+        client
+            .text("INFO clients")
+            .contains("blocked_clients:1")
+            .then_some(())
+    });
+    assert_eq!(subscriber.text("PSUBSCRIBE *"), "psubscribe * 1");
+    replica.send(b"SYNC\r\n");
+    until("a replica", || {
+        client
+            .text("INFO replication")
+            .contains("state=online")
+            .then_some(())
+    });
+
+    let commands = [
+        "SET k undone",
+        "HSET doc t undone",
+        "RPUSH jobs undone",
+        "PUBLISH news undone",
+        "SWAPDB 0 1",
+        "FLUSHALL",
+        "SETRANGE huge 9000000 x",
+        "GET huge",
+    ];
+    let calls = commands.map(|it| format!("redis.pcall('{}')", it.replace(' ', "', '")));
+    let reply = eval(&mut client, &calls.join(" "), &[], &[]);
+    assert!(reply.ends_with("The script has had no effect"), "{reply}");
+    assert_eq!(client.text("MULTI"), "OK");
+    for command in commands {
+        assert_eq!(client.text(command), "QUEUED");
+    }
+    assert!(client.text("EXEC").starts_with("EXECABORT"));
+
+    assert_eq!(client.text("FT.SEARCH i old NOCONTENT"), "1 doc");
+    assert_eq!(client.text("FT.SEARCH i undone NOCONTENT"), "0");
+    for (command, reply) in [
+        ("MULTI", "OK"),
+        ("RPUSH jobs kept", "QUEUED"),
+        ("EXEC", "1"),
+    ] {
+        assert_eq!(watcher.text(command), reply);
+    }
+    assert_eq!(show(&blocked.next().expect("a job")), "jobs kept");
+    assert_eq!(
+        show(&subscriber.next().expect("an event")),
+        "pmessage * __keyevent@0__:rpush jobs"
+    );
+    let stream = replica.bytes_until(b"kept");
+    assert!(
+        !stream.contains("undone") && !stream.contains("FLUSHALL"),
+        "{stream}"
+    );
 }
 
 /// Each at a hundredth of its work, under a hundredth of the default limit.

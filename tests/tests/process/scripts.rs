@@ -170,7 +170,8 @@ fn a_forwarded_write_queued_after_a_long_script_gets_its_reply() {
 /// The limit is in the entry: it does not matter what a node is set to when it executes that.
 #[test]
 fn the_leaders_limit_ends_a_script_on_every_node_and_after_a_restart() {
-    const ENDLESS: &str = "while true do redis.call('incr', 'turns') for i = 1, 1e4 do end end";
+    // A node that followed its own limit would finish it.
+    const LONG: &str = "for _ = 1, 3000 do redis.call('incr', 'turns') for i = 1, 1e4 do end end";
     let mut cluster = Cluster::start(&["--election-hold-ms", "30000"]);
     let leader = cluster.leader(None);
     let mut client = cluster.nodes[leader].client();
@@ -178,9 +179,8 @@ fn the_leaders_limit_ends_a_script_on_every_node_and_after_a_restart() {
         client.text(&["CONFIG", "SET", "script-max-work-ms", "50"]),
         "OK"
     );
-    let ended = client.text(&["EVAL", ENDLESS, "0"]);
+    let ended = client.text(&["EVAL", LONG, "0"]);
     assert!(ended.contains("script-max-work-ms allows (50)"), "{ended}");
-    let turns = client.text(&["GET", "turns"]);
     cluster.nodes[leader].kill();
     cluster.nodes[leader].start_again();
     cluster.nodes[leader].wait_until_it_answers();
@@ -188,7 +188,7 @@ fn the_leaders_limit_ends_a_script_on_every_node_and_after_a_restart() {
     for node in &cluster.nodes {
         let mut client = node.client();
         assert_eq!(client.text(&["READONLY"]), "OK");
-        assert_eq!(client.text(&["GET", "turns"]), turns);
+        assert_eq!(client.text(&["EXISTS", "turns"]), "0");
     }
 }
 

@@ -120,7 +120,7 @@ pub const ROWS: &[Directive] = &[
         "10000",
         int_of!(limits.script_max_work_ms, 50, LONG_MAX),
         "The work limit for a script that writes, in approximate milliseconds. The work includes the commands that the script calls. A \
-         script that reaches the limit is stopped, and the writes that it has already made are kept. The server counts the work instead \
+         script that reaches the limit is stopped, and its writes are undone. The server counts the work instead \
          of measuring time, so all nodes stop the script at the same step. In a cluster, the leader's value applies. See \
          docs/compatibility.md#scripts.",
     )

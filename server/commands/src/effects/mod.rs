@@ -40,6 +40,8 @@ pub struct Effects {
     selected: Option<DbIndex>,
     /// Set once an effect is missing.
     are_incomplete: bool,
+    /// The same for `ended_units` alone.
+    are_ended_incomplete: bool,
 }
 
 /// A write that was executed without an error.
@@ -95,6 +97,7 @@ impl Effects {
 
     /// Ends an atomic unit: a command, script or transaction.
     pub fn end_atomic_unit(&mut self) {
+        self.are_ended_incomplete = self.are_incomplete;
         let is_transaction = std::mem::take(&mut self.unit_commands) > 1;
         if is_transaction {
             encode_command(&["MULTI"], &mut self.ended_units);
@@ -104,6 +107,13 @@ impl Effects {
         if is_transaction {
             encode_command(&["EXEC"], &mut self.ended_units);
         }
+    }
+
+    /// Drops the effects of the current unit, because it was undone.
+    pub fn drop_atomic_unit(&mut self) {
+        self.unit.clear();
+        (self.unit_commands, self.selected) = (0, None);
+        self.are_incomplete = self.are_ended_incomplete;
     }
 
     /// Whether there is room for an effect that is much larger than its command. If not, replicas need a full copy.

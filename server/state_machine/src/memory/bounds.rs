@@ -2,9 +2,10 @@
 //!
 //! - An entry is *full* when its commands' reservations and replies reach [`FULL_BYTES`]. It then leaves the rest of its batches
 //!   unexecuted, and their connections send that rest again. Checkpoints and replies go out in between.
-//! - A transaction cannot be split. Once its replies are too long, its further commands are refused.
+//! - A transaction cannot be split. Once its replies are too long, it is [undone](crate::script::undo).
 //!
-//! A replica runs reads only if their replies are needed. So those replies never decide whether a write is executed.
+//! So all replicas run the reads of a transaction. They run other reads only if the replies are needed, and those replies never decide
+//! whether a write is executed.
 
 use std::sync::atomic::Ordering;
 
@@ -57,6 +58,9 @@ impl Call<'_> {
         out: &mut Writer<'_>,
     ) -> storage::Result<()> {
         txn.make_room();
+        if context.abort.covers_transaction() && !self.command.traits.is_local {
+            return self.apply_undoable(txn, context, out);
+        }
         // In the copy of a primary, PFCOUNT runs as a read.
         let is_made_read = matches!(self.command.handler, DataHandler::Either { .. })
             && !self.command.spec.flags.has(Flags::WRITE)
@@ -99,5 +103,48 @@ impl Call<'_> {
             txn.count_reply(out.since(start).len());
         }
         Ok(())
+    }
+
+    /// The same in a transaction that a limit undoes. Everything here is the same on all replicas.
+    fn apply_undoable(
+        &self,
+        txn: &mut Txn<'_>,
+        context: &ApplyContext<'_>,
+        out: &mut Writer<'_>,
+    ) -> storage::Result<()> {
+        let (start, writes) = (out.mark(), self.writes());
+        if is_refused(self.reserve_in_transaction(writes, txn), out)? {
+            context.abort.note_reply(out.since(start));
+            return Ok(());
+        }
+        if self.runs_script() {
+            // A script counts its own reply, and notes its own limits.
+            return self.apply(txn, context, out);
+        }
+        let answering = ApplyContext {
+            makes_replies: true,
+            ..*context
+        };
+        self.apply(txn, &answering, out)?;
+        let reply = out.since(start);
+        context.abort.note_reply(reply);
+        match writes {
+            true => txn.count_reply(reply.len()),
+            false => txn.count_read(reply.len()),
+        }
+        if !context.makes_replies {
+            out.truncate(start);
+        }
+        Ok(())
+    }
+
+    fn reserve_in_transaction(&self, writes: bool, txn: &mut Txn<'_>) -> CommandResult {
+        if !writes {
+            let budget = Budget::new(txn.limits().replies_max_bytes());
+            return budget.check_transaction(txn.replied_bytes() + txn.read_bytes());
+        }
+        Budget::of_txn(txn).check_transaction(txn.replied_bytes())?;
+        budget::reserve_small_collections(txn, self.command, self.args)?;
+        budget::reserve_undo(txn, self.command, self.args)
     }
 }

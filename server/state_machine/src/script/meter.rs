@@ -111,6 +111,7 @@ fn reserve_arguments(call: Call<'_>, txn: &mut Txn<'_>) -> CommandResult {
         return Ok(());
     }
     budget::reserve_small_collections(txn, command, args)?;
+    budget::reserve_undo(txn, command, args)?;
     if !super::flags_at(&command.spec, txn.level()).has(Flags::DENYOOM) {
         return budget::reserve(txn, args[1..].iter().map(|arg| arg.len()).sum());
     }

@@ -5,8 +5,7 @@
 //! atomically, with the entry's time and seed.
 //!
 //! In an entry, a script ends when it has used up its fuel (`script-max-work-ms`), at the same point on all replicas. Its commands use fuel
-//! too ([`commands::cost`]). Its writes stay, just as an error inside a transaction undoes nothing.
-//! Only the limits of a sharded cluster [undo] a script.
+//! too ([`commands::cost`]). Like all limits that Redis does not have, that [undoes](undo) the script. Its own errors undo nothing.
 
 pub(crate) mod called;
 pub(crate) mod caller;
@@ -631,6 +630,25 @@ struct Applying<'t, 'a> {
     failed: Option<storage::Error>,
 }
 
+impl Applying<'_, '_> {
+    /// Stops the script if the reply of its last command means that it will be undone.
+    fn note_reply(&self, reply: &[u8], writes: bool) -> Result<(), Stop> {
+        let abort = self.context.abort;
+        let has_published = self
+            .running
+            .published
+            .as_ref()
+            .is_some_and(|it| !it.is_empty());
+        if !self.running.has_diverged && !abort.note_reply(reply) && (writes || has_published) {
+            abort.note_effect();
+        }
+        match abort.is_due() {
+            true => Err(Stop),
+            false => Ok(()),
+        }
+    }
+}
+
 impl Host for Applying<'_, '_> {
     fn max_bytes(&self) -> usize {
         self.txn.limits().command_max_bytes
@@ -649,7 +667,7 @@ impl Host for Applying<'_, '_> {
         {
             self.running.fuel_of_command = 0;
             Writer::new(reply, protocol).error(&error.to_string());
-            return Ok(());
+            return self.note_reply(reply, false);
         }
         // Unix times in a client's own commands were translated before they entered the log. A script's are translated here.
         let converted = unix_time::changed(args, self.running.skew);
@@ -659,7 +677,7 @@ impl Host for Applying<'_, '_> {
         } else {
             &converted[..]
         };
-        let txn = &mut *self.txn;
+        let (txn, mut writes) = (&mut *self.txn, false);
         let context = ApplyContext {
             makes_replies: true,
             in_script: true,
@@ -674,18 +692,26 @@ impl Host for Applying<'_, '_> {
             txn.dataset()
                 .note_script_reads(|| call.is_tracked().then(|| call.keys()));
             txn.select(db);
+            writes = call.writes();
             Ok((Ran::Answered, self.meter.apply(call, txn, &context, out)?))
         });
         self.running.has_diverged = self.common_seed.is_some();
         if self.running.has_strayed() && self.txn.has_savepoint() {
             // An error could be caught.
-            self.context.abort.set(Some(undo::UNDONE));
+            self.context.abort.set(undo::UNDONE);
             return Err(Stop);
         }
-        outcome.map(|_| ()).map_err(|error| {
+        if let Err(error) = outcome {
             self.failed = Some(error);
-            Stop
-        })
+            return Err(Stop);
+        }
+        self.note_reply(reply, writes)
+    }
+
+    fn note_limit(&mut self, error: &str) {
+        if !self.running.has_diverged {
+            self.context.abort.note_limit(error);
+        }
     }
 
     fn pause(&mut self) -> Result<(), Stop> {
@@ -749,7 +775,8 @@ pub(crate) fn apply(
     let found = match known {
         Some(found) => found,
         None => {
-            budget::reserve_script(txn, args[1])?;
+            budget::reserve_script(txn, args[1])
+                .inspect_err(|it| context.abort.note_limit(&it.to_string()))?;
             let compiled = Compiled::new(args[1], script::edition(txn.level()))?;
             let kept = txn.keep_script(script::digest(args[1]), args[1], false);
             Runnable::new(kept, compiled)
@@ -799,14 +826,14 @@ pub(crate) fn apply(
     let start = out.mark();
     let outcome = found.run(&run, &mut host, out);
     let failed = host.failed.take();
-    let runs_again = context.abort.get().is_some();
+    let (runs_again, is_aborted) = (context.abort.is_refused(), context.abort.is_due());
     if host.txn.has_savepoint() {
         if let (Some(OutOfScope::Refused(text)), Ending::Failed { .. }) =
             (host.running.out_of_scope, outcome.ending)
             && host.running.has_written
             && !host.running.has_diverged
         {
-            context.abort.set(Some(text));
+            context.abort.set(text);
         } else if undo::is_undone(out.since(start)) {
             // The script's own error must not pass for that reply, or its writes would be repeated.
             out.truncate(start);
@@ -825,33 +852,21 @@ pub(crate) fn apply(
     if host.first_pause.is_some() {
         context.long_run.has_written();
     }
-    match host.common_seed {
+    let common_seed = host.common_seed;
+    match common_seed {
         Some(seed) => *txn.seed_mut() = seed,
         None => txn.count_reply(out.since(start).len()),
     }
     txn.select(db);
     match (outcome.ending, failed) {
         (_, Some(error)) => Err(CommandError::Storage(error)),
-        _ if runs_again => Ok(()),
+        _ if is_aborted => Ok(()),
         (Ending::UsedUp | Ending::Stopped, None) => {
             if let Some(missing) = txn.dataset().missing_slots() {
                 missing.note_used_up();
             }
-            Err(used_up(txn))
+            Err(context.abort.note_used_up(txn, common_seed.is_some()))
         }
         (Ending::Replied | Ending::Failed { .. }, None) => Ok(()),
     }
-}
-
-fn used_up(txn: &Txn<'_>) -> CommandError {
-    let limit = match txn.level() >= SCRIPT_WORK {
-        true => format!(
-            "the work that script-max-work-ms allows ({})",
-            txn.limits().script_max_work_ms
-        ),
-        false => format!("{FORMER_MOST_FUEL} steps"),
-    };
-    CommandError::reply(format!(
-        "ERR the script was ended after {limit}. What it had written until then stays"
-    ))
 }

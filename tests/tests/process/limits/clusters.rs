@@ -100,7 +100,8 @@ fn all_replicas_follow_the_limit_of_the_entry() {
     let late = &mut cluster.nodes[(leader + 1) % 3];
     late.kill();
     Fails("MULTI; <20|SETRANGE k% 1000000 x;> EXEC", MEMORY).run(&mut client);
-    // Only the leader runs these reads, and refuses some.
+    Works("<8|SETRANGE k% 1000000 x;>").run(&mut client);
+    // The followers need no replies, but must undo this too.
     Fails("SADD s <100|% >; MULTI; <20|GET k0; SPOP s;> EXEC", MEMORY).run(&mut client);
     Works("<40|GETEX k0; INCR n;>").run(&mut client);
     assert_eq!(client.text(&["DBSIZE"]), "10");

@@ -22,7 +22,7 @@ fn writes_to_many_strings() {
             .run(client);
         Works("<600|EXPIRE k% 9999;>").run(client);
         Fails("MULTI; <600|APPEND k% x;> EXEC", MEMORY).run(client);
-        assert_eq!(client.text(&["STRLEN", "k0"]), "500002");
+        assert_eq!(client.text(&["STRLEN", "k0"]), "500001");
         assert_eq!(client.text(&["STRLEN", "k599"]), "500001");
     });
 }

@@ -98,6 +98,10 @@ impl<'a> Matcher<'a> {
     /// Matches the pattern from `item` on. Returns where the match ends.
     fn nested(&mut self, at: usize, item: usize) -> Option<usize> {
         if self.depth == MAX_DEPTH {
+            self.lua
+                .call()
+                .host
+                .note_limit("ERR a Lua pattern is too complex");
             self.fail("pattern too complex");
         }
         self.depth += 1;
