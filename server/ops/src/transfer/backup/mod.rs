@@ -15,6 +15,7 @@
 //! | SERIES`/parts/`TIME`-`INDEX`.`N | records as key and value, or a key alone for a deleted one |
 //! | SERIES`/parts/`TIME`-`INDEX`-`REGION`.`N | the records of a Region besides the Root. One manifest names the layers of all |
 //! | SERIES`/regions/`REGION`/`FIRST`-`LAST | the log of such a Region |
+//! | SERIES`/running/`TIME`-`NODE | empty; present while that node makes a backup |
 //! | SERIES`/cuts/`TIME | `Cut`, written when its entries are saved. While there are several Regions, only these moments can be restored |
 //!
 //! Messages are in `storage/proto/backup.proto`. Entries and records are framed by [`state_machine::framing`], objects by `repository`.
