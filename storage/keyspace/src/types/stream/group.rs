@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use super::group_records::{GroupCounts, GroupState, Seniority};
 use super::id::StreamId;
-use super::{Entry, StreamRef};
 use crate::types::edit::Edit;
 
 /// A group of consumers. In a part of a stream it holds only the consumers and pending entries that the command needs.
@@ -333,18 +332,5 @@ impl Consumer {
     /// The number of its pending entries.
     pub fn pending_len(&self) -> usize {
         self.pending.len() + self.absent
-    }
-}
-
-impl<'a> StreamRef<'a> {
-    /// The entries that XREADGROUP CLAIM takes, in order: the [idle](Group::idle) ones that still exist.
-    pub fn claimable(
-        self,
-        group: &'a Group,
-        min_idle_ms: u64,
-        now_ms: u64,
-    ) -> impl Iterator<Item = (Entry<'a>, &'a Pending)> {
-        let idle = group.idle(min_idle_ms, now_ms);
-        idle.filter_map(move |(id, pending)| Some((self.entry(id)?, pending)))
     }
 }
