@@ -113,6 +113,12 @@ fn assert_no_write_follows_local_replies(node: &Server) {
             "0",
         ]);
         assert!(reply.contains("differ between nodes"), "{reply}");
+        let halves =
+            format!("redis.call('del', 'o') redis.pcall({figure}, 'k') redis.call('set', 'o', 2)");
+        client.text(&["SET", "o", "1"]);
+        let reply = client.text(&["EVAL", &halves, "0"]);
+        assert!(reply.contains("has had no effect"), "{reply}");
+        assert_eq!(client.text(&["GET", "o"]), "1");
     }
 }
 

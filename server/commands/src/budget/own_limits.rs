@@ -12,6 +12,8 @@ const BEGINNINGS: &[&str] = &[
     "ERR the reply would be longer",
     "OOM command not allowed when used disk",
     "MISCONF The disk is nearly full",
+    // Replies that differ between nodes.
+    "ERR A script that writes cannot call",
     // Arguments.
     "ERR the pattern would take too long",
     "ERR GEOSEARCH BYPOLYGON must have at most",

@@ -435,6 +435,9 @@ const WRITES: &str = "ERR Write commands are not allowed from read-only scripts.
 const DIVERGED: &str = "ERR Write commands not allowed after a search, OBJECT IDLETIME, OBJECT FREQ or MEMORY USAGE, which differ \
                         between nodes. Read them first, and pass them to the script as arguments";
 
+const LOCAL_AFTER_WRITE: &str = "ERR A script that writes cannot call a search, OBJECT IDLETIME, OBJECT FREQ or MEMORY USAGE, which differ \
+                                 between nodes. Send that command outside the script, for example with it in MULTI";
+
 /// A run that may only read.
 struct ReadOnlyRun<'v, 'm> {
     running: RunContext,
@@ -687,6 +690,11 @@ impl Host for Applying<'_, '_> {
             // The logs of a single node of earlier releases have this rule only for searches.
             let has_other_runs = context.may_run_again || call.is_search();
             if call.command.traits.is_local && has_other_runs {
+                // The replicas could not agree on whether the script tries to write again, and must be undone.
+                if context.abort.script_has_effect() {
+                    out.error(LOCAL_AFTER_WRITE);
+                    return Ok((Ran::Answered, 0));
+                }
                 self.common_seed.get_or_insert(*txn.seed_mut());
             }
             txn.dataset()
@@ -789,6 +797,7 @@ pub(crate) fn apply(
         fuel: most_fuel(txn.level(), txn.limits().script_max_work_ms),
     };
     let db = txn.db();
+    context.abort.begin_script();
     let mut host = Applying {
         running: RunContext {
             rights: Rights::of(program, &found)?,

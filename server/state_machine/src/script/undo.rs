@@ -70,7 +70,7 @@ pub struct Abort {
     refusal: Cell<Option<&'static str>>,
     /// The error of the first limit that the unit has reached.
     limit: RefCell<Option<String>>,
-    /// A script has written or published something.
+    /// The present script has written or published something.
     has_effect: Cell<bool>,
 }
 
@@ -143,6 +143,16 @@ impl Abort {
     #[inline]
     pub(crate) fn note_effect(&self) {
         self.has_effect.set(self.covers_unit());
+    }
+
+    /// Whether the present script has written or published something that a limit would undo.
+    pub(crate) fn script_has_effect(&self) -> bool {
+        self.has_effect.get()
+    }
+
+    /// Begins a script. In a transaction, the effects of earlier scripts do not matter: any limit undoes it.
+    pub(crate) fn begin_script(&self) {
+        self.has_effect.set(false);
     }
 
     /// Ends the unit. Returns its reply if it must be undone.

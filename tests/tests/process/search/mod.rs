@@ -73,7 +73,7 @@ fn fill(client: &mut Client, keys: usize) {
 }
 
 #[test]
-fn transactions_and_scripts_see_their_own_writes() {
+fn a_transaction_sees_its_own_writes_and_a_script_either_writes_or_searches() {
     let (_dir, _server, mut client) = start(2, &[]);
     let search = "redis.call('FT.SEARCH','i','@n:[5~+inf]','NOCONTENT')";
     expect(
@@ -91,8 +91,13 @@ fn transactions_and_scripts_see_their_own_writes() {
             ),
             (
                 &format!("EVAL redis.call('HSET','d:7','n',7)~return~{search} 0"),
-                "[1 d:7]",
+                "ERR A script that writes cannot call a search",
             ),
+            ("EXISTS d:7", "0"),
+            ("MULTI", "OK"),
+            ("EVAL return~redis.call('HSET','d:7','n',7) 0", "QUEUED"),
+            (&format!("EVAL return~{search} 0"), "QUEUED"),
+            ("EXEC", "[1 [1 d:7]]"),
             (
                 &format!("EVAL {search}~redis.call('DEL','d:7') 0"),
                 "ERR Write commands not allowed after a search",
