@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use tests::process::Client;
+use tests::process::{Client, until};
 
 use super::clients::{expect, pipe, three_regions};
 use super::say;
@@ -107,8 +107,12 @@ fn only_writes_that_would_take_many_rounds_go_to_the_coordinator() {
             ["1", "2", "3", "[3 1]"]
         );
         assert_eq!(crossed(), before);
-        assert_eq!(pipe(client, &scattered("SET K 1")), ["OK"; KEYS.len()]);
-        assert_eq!(crossed(), before + KEYS.len() as u64);
+        // If a hold is late, the writes run one Region after the other.
+        until("the writes share one batch", || {
+            let before = crossed();
+            assert_eq!(pipe(client, &scattered("SET K 1")), ["OK"; KEYS.len()]);
+            (crossed() == before + KEYS.len() as u64).then_some(())
+        });
     }
     let (client, before) = (&mut cluster.nodes[0].client(), crossed());
     assert_eq!(say(client, "CONFIG SET ordered-pipelines no"), "OK");

@@ -233,7 +233,10 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
     async fn hold_and_run(&mut self) -> Option<Run> {
         let mut needs_later_time = false;
         for runs in 1.. {
+            let asked_ns = self.node.view().now_ns();
             self.hold(runs == 1).await;
+            // Where rounds are slow, a short run would leave most members, and most of the holds, to the next batch.
+            let hold_time = Duration::from_nanos(self.node.view().now_ns() - asked_ns);
             if runs <= RUNS_WITH_NEW_TIME
                 || needs_later_time
                 || self.members.iter().any(|it| it.needs_all)
@@ -241,7 +244,7 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
                 (self.header, self.held_later) = (self.latest.clone(), Slots::default());
             }
             let header = self.header.clone().filter(|_| !self.members.is_empty());
-            let (outcomes, effects) = match self.run(header?).await {
+            let (outcomes, effects) = match self.run(header?, N::RUN_TIME.max(hold_time)).await {
                 Ok(ran) => ran,
                 Err(error) => {
                     tracing::debug!("a batch of cross-Region transactions was aborted: {error}");
@@ -478,10 +481,11 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
         Some(Err(Failure::Refused(refusal)))
     }
 
-    /// Runs the first members, as many as fit. There are no effects if a slot was missing, or the changes are too large.
+    /// Runs the first members, as many as fit into `run_time`. There are no effects if a slot was missing, or the changes are too large.
     async fn run(
         &self,
         header: RequestHeader,
+        run_time: Duration,
     ) -> storage::Result<(Vec<PrivateOutcome>, Option<RunEffects>)> {
         self.coordinator.counts.runs.fetch_add(1, Ordering::Relaxed);
         let participants = self.node.participants(self.id);
@@ -492,7 +496,7 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
             Arc::clone(&self.cache),
         )
         .with_held_later(self.held_later.clone());
-        let (machine, run_time) = (self.machine.clone(), N::RUN_TIME);
+        let machine = self.machine.clone();
         let (running, began_ns) = (Arc::clone(&self.coordinator.running), self.began_ns);
         let requests: Arc<[_]> = self.members.iter().map(|it| it.request.clone()).collect();
         let work = move || {

@@ -20,7 +20,7 @@ const PAGES_BYTES: usize = 1 << 20;
 
 /// A node's replicas, links, threads and time.
 pub trait CoordinatorNode {
-    /// A run takes no further transaction this long after the end of its first.
+    /// A run takes no further transaction this long after the end of its first, unless its holds have taken longer.
     const RUN_TIME: Duration;
 
     /// Its routes.
