@@ -522,8 +522,12 @@ impl BatchSplit {
             self.torn_tries = 0;
         }
         let commands = &self.routed_commands[self.fan_out.clone()];
-        let may_tear =
-            may_cross && step == Step::Plain && commands.iter().any(RoutedCommand::is_divided_read);
+        // In an ordered step, a divided read is checked, or lies in one Region. It must not repeat then, because writes may follow it.
+        let is_unchecked = !self.is_ordered || self.exceeding == Some(start);
+        let may_tear = may_cross
+            && is_unchecked
+            && step == Step::Plain
+            && commands.iter().any(RoutedCommand::is_divided_read);
         self.known_batch = match may_tear {
             true => node.learn_batch(1),
             false => 0,
