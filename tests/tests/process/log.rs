@@ -65,8 +65,6 @@ fn the_startup_log_states_durability_and_warns_of_weaker_modes() {
         let options = [
             "--logfile",
             log.to_str().expect("UTF-8"),
-            "--appendonly",
-            "no",
             "--appendfsync",
             mode,
         ];
