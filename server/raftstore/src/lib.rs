@@ -116,6 +116,7 @@ pub use peer::lease::{Lease, ReadLeases};
 pub use peer::levels::UpgradeHold;
 pub use peer::parked::{HELD_TOO_LONG, LONGEST_WAIT_FOR_HOLD};
 pub use peer::propose::{Proposal, Upkeep};
+pub use peer::read::Barrier;
 pub use peer::ready::Outbox;
 pub use peer::step::StepResult;
 pub use status::{Leadership, PeerProgress, Role, Status};

@@ -16,7 +16,7 @@ use node::route::sender::{
     self, Action, Destination, Event, ForwardEvent, NodeView, Purpose, Route,
 };
 use parking_lot::Mutex;
-use raftstore::{Error, Proposal, Status};
+use raftstore::{Barrier, Error, Proposal, Status};
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::{RaftCmdResponse, Request, RequestHeader};
 use storage::proto::shard::Owner;
@@ -291,16 +291,20 @@ impl World {
         let answer = running.read_index(now_ns, sabotage);
         if answer.is_none() && running.peer().is_leader() {
             let machine = running.machine.clone();
-            return running.router.read_index(Box::new(move |result| {
-                let wake = result.map_or(Wake::Ready, |()| Wake::ReadIndex(machine.last_begun()));
-                answers.lock().push(Answer {
-                    id,
-                    attempt,
-                    by: store,
-                    asker,
-                    wake,
-                });
-            }));
+            return running.router.read_index(
+                Barrier::Visible,
+                Box::new(move |result| {
+                    let wake =
+                        result.map_or(Wake::Ready, |()| Wake::ReadIndex(machine.last_begun()));
+                    answers.lock().push(Answer {
+                        id,
+                        attempt,
+                        by: store,
+                        asker,
+                        wake,
+                    });
+                }),
+            );
         }
         if let Some(after_ns) = self.first_delay_ns(store, asker) {
             let wake = answer.map_or(Wake::Ready, Wake::ReadIndex);
@@ -423,11 +427,10 @@ impl World {
         {
             return respond(Ok(value()));
         }
-        running
-            .router
-            .read_index(Box::new(move |result: Result<(), Error>| {
-                respond(result.map(|()| value()))
-            }));
+        running.router.read_index(
+            Barrier::Visible,
+            Box::new(move |result: Result<(), Error>| respond(result.map(|()| value()))),
+        );
     }
 
     /// Sends the leaders' pending answers.

@@ -115,7 +115,7 @@ impl<'c> PipelineRunner<'c> {
         let has_passed =
             !self.shared.regions.is_sharded() && region.has_passed_barrier_since(self.arrival.ns());
         // Other commands pass their barriers side by side, in a batch. But a script in a batch enters the log.
-        match has_passed || (first.call().runs_script() && region.barrier().await.is_ok()) {
+        match has_passed || (first.call().runs_script() && region.read_barrier().await.is_ok()) {
             true => ReadProof::Given,
             false => ReadProof::Lease,
         }

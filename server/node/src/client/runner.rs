@@ -243,8 +243,7 @@ impl<'c> PipelineRunner<'c> {
             targets
                 .iter()
                 .filter_map(Target::replica)
-                .filter(|region| !region.has_lease())
-                .map(|region| region.barrier()),
+                .map(|region| region.until_current()),
         )
         .await;
         self.take_messages();

@@ -103,7 +103,7 @@ impl Region {
 
     /// Like [`Self::read_index`], after a barrier. `None` unless this node leads.
     pub async fn confirmed_read_index(&self) -> Option<ReadIndex> {
-        (self.leads() && self.barrier().await.is_ok()).then(|| self.newest_entry())
+        (self.leads() && self.read_barrier().await.is_ok()).then(|| self.newest_entry())
     }
 
     fn newest_entry(&self) -> ReadIndex {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use raftstore::Barrier;
 use raftstore::clock::monotonic_ns;
 use tokio::sync::Notify;
 
@@ -90,9 +91,10 @@ fn ask(region: &Region) {
     }
     let began_ns = monotonic_ns();
     let freshness = Arc::clone(&region.freshness);
-    region.router.read_index(Box::new(move |result| {
-        freshness.end(began_ns, result.is_ok())
-    }));
+    region.router.read_index(
+        Barrier::Visible,
+        Box::new(move |result| freshness.end(began_ns, result.is_ok())),
+    );
 }
 
 #[cfg(test)]

@@ -333,7 +333,7 @@ impl<'b, R: Replica> BatchRun<'b, R> {
 
     /// Begins the reads anew after a barrier. What they have seen without the lease is void.
     pub(super) async fn pass_barrier(&mut self) -> Result<()> {
-        self.replica.barrier().await?;
+        self.replica.read_barrier().await?;
         (self.goal, self.unchecked) = (Goal::Read(ReadProof::Given), BEFORE_READS.iter());
         (self.loads, self.may_defer) = (ReadLoads::default(), true);
         Ok(())

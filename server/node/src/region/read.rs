@@ -1,6 +1,6 @@
 //! Reads on this node's memory.
 //!
-//! A read is linearizable if the leader's lease holds while it runs ([`Region::under_lease`]), or if it follows a [`Region::barrier`].
+//! A read is linearizable if the leader's lease holds while it runs ([`Region::under_lease`]), or if it follows a [`Region::read_barrier`].
 //! `follower_reads` has a quicker way for followers.
 
 use std::cell::Cell;
@@ -13,7 +13,7 @@ use commands::budget::Budget;
 use keyspace::dataset::{Dataset, WARM_KEYS};
 use prost::Message;
 use raftstore::clock::monotonic_ns;
-use raftstore::{Error, Result};
+use raftstore::{Barrier, Error, Result};
 use resp::Writer;
 use smallvec::SmallVec;
 use state_machine::{Call, framing, transaction};
@@ -74,13 +74,32 @@ impl Region {
         checked(|| self.has_lease(), read)
     }
 
-    /// Ready when the memory reflects everything that was acknowledged anywhere before this call. It takes a round of heartbeats.
+    /// Ready when this replica has executed everything that was committed before this call. It takes a round of heartbeats.
     pub fn barrier(&self) -> ResponseFuture<()> {
+        self.pass(Barrier::Committed)
+    }
+
+    /// Ready when the memory reflects everything that was acknowledged or read anywhere before this call, as under a lease. Unlike
+    /// [`Self::barrier`], it lets a leader's reads go on while writes wait, for example for a long script.
+    pub fn read_barrier(&self) -> ResponseFuture<()> {
+        self.pass(Barrier::Visible)
+    }
+
+    /// [`Self::read_barrier`], unless the lease holds.
+    pub async fn until_current(&self) -> Result<()> {
+        match self.has_lease() {
+            true => Ok(()),
+            false => self.read_barrier().await,
+        }
+    }
+
+    fn pass(&self, barrier: Barrier) -> ResponseFuture<()> {
         let (freshness, began_ns) = (Arc::clone(&self.freshness), monotonic_ns());
         ResponseFuture::of(Error::Stopped, |done| {
-            self.router.read_index(Box::new(move |result| {
-                done(result.inspect(|()| freshness.prove(began_ns)))
-            }));
+            self.router.read_index(
+                barrier,
+                Box::new(move |result| done(result.inspect(|()| freshness.prove(began_ns)))),
+            );
         })
     }
 
@@ -94,7 +113,7 @@ impl Region {
         if let Some(result) = self.under_lease(&read) {
             return Ok(result);
         }
-        self.barrier().await?;
+        self.read_barrier().await?;
         Ok(read())
     }
 

@@ -78,8 +78,8 @@ pub trait Replica: Sized + 'static {
     fn reader<'l>(&self, request: &Request, on_disk: OnDisk<'l>) -> CommandReader<'l>;
     /// Carries out the deferred effects of reads.
     fn finish_reads(&self, reader: CommandReader<'_>);
-    /// See [`Region::barrier`].
-    fn barrier(&self) -> impl Future<Output = Result<()>>;
+    /// See [`Region::read_barrier`].
+    fn read_barrier(&self) -> impl Future<Output = Result<()>>;
     /// See [`Region::propose`].
     fn propose(&self, request: Request) -> impl Future<Output = Result<RaftCmdResponse>>;
     /// Ready after this time.
@@ -159,8 +159,8 @@ impl Replica for Arc<Region> {
         reader.finish(self);
     }
 
-    async fn barrier(&self) -> Result<()> {
-        Region::barrier(self).await
+    async fn read_barrier(&self) -> Result<()> {
+        Region::read_barrier(self).await
     }
 
     async fn propose(&self, request: Request) -> Result<RaftCmdResponse> {

@@ -32,7 +32,7 @@ impl<R: Replica> BatchRun<'_, R> {
     /// Tries the batch as a read, linearizably. `None` if it has something to write.
     pub(super) async fn run_long_scripts(&mut self) -> raftstore::Result<Option<Bytes>> {
         let (replica, mut request) = (self.replica, Request::clone(&self.request));
-        replica.barrier().await?;
+        replica.read_barrier().await?;
         // Otherwise it would run in an entry, where it has a limit of work.
         obstacle::until_released(replica, &request).await?;
         let ran = replica.on_thread(move |it| (run(it, &mut request), request));

@@ -213,7 +213,7 @@ async fn until_confirmed(shared: &Shared, region: &Region) {
     let mut leaders = region.subscribe_leader();
     let confirmed = async {
         while leaders.wait_for(Option::is_some).await.is_ok() {
-            if region.has_lease() || region.barrier().await.is_ok() || region.has_ended() {
+            if region.until_current().await.is_ok() || region.has_ended() {
                 return;
             }
             tokio::time::sleep(RETRY_INTERVAL).await;

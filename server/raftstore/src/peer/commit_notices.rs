@@ -1,6 +1,6 @@
 //! When and how a leader notifies its followers of commits.
 //!
-//! **No follower executes an entry that a read under the leader's lease would miss,** because the follower's clients may see the result.
+//! **No follower executes an entry that a read on the leader would miss,** because the follower's clients may see the result.
 //!
 //! | the leader | until it has applied the entry |
 //! |---|---|
@@ -17,7 +17,7 @@
 use std::collections::BTreeMap;
 
 use raft::eraftpb::{Entry, Message, MessageType};
-use storage::ids::PeerId;
+use storage::ids::{LogIndex, PeerId};
 
 use crate::peer::Peer;
 use crate::time::clock::Now;
@@ -99,6 +99,13 @@ impl Peer {
     /// Whether followers may execute an entry that this leader has not.
     pub(crate) fn has_notified_ahead(&self) -> bool {
         self.notices.urgent > self.applied.get()
+    }
+
+    /// The newest entry that another node may have executed before this leader: one of an earlier term, or one that was announced early.
+    /// `None` unless this Peer leads.
+    pub(crate) fn visible_elsewhere(&self) -> Option<LogIndex> {
+        let term_start = self.term_start.filter(|_| self.is_leader())?;
+        Some(term_start.max(LogIndex(self.notices.urgent)))
     }
 
     /// Notifies all followers at once of committed entries that other nodes act on, because clients on every node wait for them. It sends

@@ -12,11 +12,23 @@ use crate::peer::Peer;
 /// After this many ticks, a second round starts beside an unanswered one, whose messages may be lost or only slow.
 const RETRY_TICKS: u32 = 4;
 
+/// What a Peer must have applied before it calls a read back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Barrier {
+    /// Every entry that was committed before the call.
+    Committed,
+    /// Every entry that a client on any node may have seen before the call, which is what a lease proves. No follower
+    /// [executes an entry before its leader](super::commit_notices), so a leader does not wait for its backlog of committed entries.
+    Visible,
+}
+
+type Reads = Vec<(Barrier, ReadCallback)>;
+
 /// One round of ReadIndex that Raft has been asked for.
 struct ReadIndexRound {
     id: u64,
     ticks: u32,
-    callbacks: Vec<ReadCallback>,
+    callbacks: Reads,
 }
 
 /// Reads that wait. All that arrive before a round starts share it.
@@ -24,7 +36,7 @@ struct ReadIndexRound {
 pub(crate) struct PendingReads {
     /// Starts at a random value, because a response to a round of this node's previous process may still arrive.
     next_round: u64,
-    waiting: Vec<ReadCallback>,
+    waiting: Reads,
     /// Oldest first. The response to a round also confirms all earlier rounds.
     rounds: Vec<ReadIndexRound>,
     /// Confirmed reads, which wait until their index is applied here.
@@ -76,12 +88,16 @@ impl PendingReads {
             .confirmed
             .drain(kept..)
             .flat_map(|(_, callbacks)| callbacks);
-        for callback in self.waiting.drain(..).chain(confirmed) {
+        let waiting = self.waiting.drain(..).map(|(_, callback)| callback);
+        for callback in waiting.chain(confirmed) {
             callback(Err(error.clone()));
         }
     }
 
     fn confirm(&mut self, index: LogIndex, callbacks: Vec<ReadCallback>) {
+        if callbacks.is_empty() {
+            return;
+        }
         // Rounds may be answered out of order after a retry; the queue stays ordered by index.
         let at = self.confirmed.partition_point(|(other, _)| *other <= index);
         self.confirmed.insert(at, (index, callbacks));
@@ -90,12 +106,12 @@ impl PendingReads {
 
 impl Peer {
     /// Calls back when this Peer's memory reflects everything that was acknowledged anywhere before this call.
-    pub fn read_index(&mut self, callback: ReadCallback) {
+    pub fn read_index(&mut self, barrier: Barrier, callback: ReadCallback) {
         if self.stopped {
             callback(Err(Error::Stopped));
             return;
         }
-        self.reads.waiting.push(callback);
+        self.reads.waiting.push((barrier, callback));
     }
 
     /// Calls back when this Peer has executed an entry that the leader has named as committed. Raft learns of the commit from this call,
@@ -183,14 +199,20 @@ impl Peer {
             let id = u64::from_be_bytes(*id);
             if let Some(at) = self.reads.rounds.iter().position(|round| round.id == id) {
                 let rounds = &mut self.reads.rounds;
-                let callbacks = rounds
-                    .drain(..=at)
-                    .flat_map(|round| round.callbacks)
-                    .collect();
+                let (mut committed, mut visible) = (Vec::new(), Vec::new());
+                for (barrier, callback) in rounds.drain(..=at).flat_map(|round| round.callbacks) {
+                    match barrier {
+                        Barrier::Committed => committed.push(callback),
+                        Barrier::Visible => visible.push(callback),
+                    }
+                }
                 if rounds.iter().all(|retry| retry.callbacks.is_empty()) {
                     rounds.clear();
                 }
-                self.reads.confirm(LogIndex(state.index), callbacks);
+                let index = LogIndex(state.index);
+                let visible_index = self.visible_elsewhere().map_or(index, |it| it.min(index));
+                self.reads.confirm(index, committed);
+                self.reads.confirm(visible_index, visible);
             }
         }
         self.release_reads();

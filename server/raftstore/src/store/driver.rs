@@ -306,7 +306,7 @@ impl Driver {
             match message {
                 StoreMessage::Step(..) if !takes_part => {}
                 StoreMessage::Propose(proposal) => proposals.push(proposal),
-                StoreMessage::Read(callback) => self.peer.read_index(callback),
+                StoreMessage::Read(barrier, callback) => self.peer.read_index(barrier, callback),
                 StoreMessage::AwaitCommitted(index, term, callback) => {
                     self.peer.await_committed(index, term, callback)
                 }

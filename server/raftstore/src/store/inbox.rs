@@ -13,6 +13,7 @@ use crate::apply::ReadCallback;
 use crate::apply::link::ApplyReport;
 use crate::flow_control::{MAX_WAITING_PROPOSAL_BYTES, MAX_WAITING_RAFT_MESSAGES};
 use crate::peer::propose::Proposal;
+use crate::peer::read::Barrier;
 use crate::queue::MpscQueue;
 
 /// Why the event loop is woken.
@@ -26,7 +27,7 @@ pub(crate) enum WakeReason {
 /// A message to a Region's driver.
 pub(crate) enum StoreMessage {
     Propose(Proposal),
-    Read(ReadCallback),
+    Read(Barrier, ReadCallback),
     /// Reads wait for this entry, which the leader has named as committed.
     AwaitCommitted(LogIndex, Term, ReadCallback),
     Step(Box<RaftMessage>, Option<ReceivedSnapshot>),
@@ -59,7 +60,7 @@ impl StoreMessage {
     pub(crate) fn refuse(self) {
         match self {
             Self::Propose(proposal) => (proposal.callback)(Err(crate::Error::Stopped)),
-            Self::Read(callback) | Self::AwaitCommitted(.., callback) => {
+            Self::Read(_, callback) | Self::AwaitCommitted(.., callback) => {
                 callback(Err(crate::Error::Stopped))
             }
             _ => {}

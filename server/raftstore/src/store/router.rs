@@ -16,6 +16,7 @@ use crate::error::Error;
 use crate::peer::compact::LogPin;
 use crate::peer::lease::Lease;
 use crate::peer::propose::Proposal;
+use crate::peer::read::Barrier;
 use crate::queue::MpscQueue;
 use crate::status::{Leadership, Status};
 use crate::store::inbox::{Inbox, StoreMessage};
@@ -115,8 +116,8 @@ impl RaftRouter {
     }
 
     /// Calls back when local memory reflects everything that was acknowledged anywhere before this call.
-    pub fn read_index(&self, callback: ReadCallback) {
-        self.inbox.push(StoreMessage::Read(callback));
+    pub fn read_index(&self, barrier: Barrier, callback: ReadCallback) {
+        self.inbox.push(StoreMessage::Read(barrier, callback));
     }
 
     /// See [`crate::Peer::await_committed`].

@@ -8,7 +8,7 @@ use keyspace::types::Limits;
 use node::region::obstacle::Obstacle;
 use node::region::replica::{Replica, Turns};
 use node::region::{CommandReader, OnDisk};
-use raftstore::Result;
+use raftstore::{Barrier, Result};
 use state_machine::Machine;
 use storage::ids::{DbIndex, RegionId};
 use storage::proto::command::{RaftCmdResponse, Request};
@@ -103,9 +103,9 @@ impl Replica for SimReplica {
     /// Nobody listens for events here, and the leader's own search removes expired keys.
     fn finish_reads(&self, _: CommandReader<'_>) {}
 
-    async fn barrier(&self) -> Result<()> {
+    async fn read_barrier(&self) -> Result<()> {
         match self.exists() {
-            true => self.store.barrier(self.region).await,
+            true => self.store.pass(Barrier::Visible, self.region).await,
             false => Err(raftstore::Error::RegionNotFound),
         }
     }

@@ -10,7 +10,7 @@ use node::region::batch::{CommandBatch, response_of};
 use node::region::obstacle::{BatchRun, Goal};
 use node::region::replica::Replica;
 use node::region::{ReadProof, WaitTimes, header_of};
-use raftstore::{Error, Proposal};
+use raftstore::{Barrier, Error, Proposal};
 use resp::{Protocol, Writer};
 use state_machine::waits::{self, Pop, Waited};
 use state_machine::{Call, Machine, ReadEffects, framing};
@@ -171,11 +171,15 @@ impl Store {
         receiver.await.unwrap_or(Err(Error::StaleCommand))
     }
 
-    /// Waits until this node's replica has every write that was acknowledged before the call.
+    /// Waits until this node's replica has executed every entry that was committed before the call.
     pub(super) async fn barrier(&self, region: RegionId) -> raftstore::Result<()> {
+        self.pass(Barrier::Committed, region).await
+    }
+
+    pub(super) async fn pass(&self, barrier: Barrier, region: RegionId) -> raftstore::Result<()> {
         let (sender, receiver) = oneshot::channel();
         self.with_router(region, |router| {
-            router.read_index(Box::new(|result| drop(sender.send(result))))
+            router.read_index(barrier, Box::new(|result| drop(sender.send(result))))
         });
         receiver.await.unwrap_or(Err(Error::RegionNotFound))
     }

@@ -106,9 +106,7 @@ impl Regions {
     /// This node's replica, once it has everything that was acknowledged.
     async fn current(&self, id: RegionId) -> Result<Arc<Region>, Failure> {
         let region = self.replica(id).ok_or(AGAIN)?;
-        if !region.has_lease() {
-            region.barrier().await?;
-        }
+        region.until_current().await?;
         Ok(region)
     }
 

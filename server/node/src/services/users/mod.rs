@@ -251,9 +251,7 @@ async fn catch_up_by(shared: &Shared, id: RegionId) -> Result<(), raftstore::Err
         .regions
         .get(id)
         .ok_or(raftstore::Error::RegionNotFound)?;
-    if !region.has_lease() {
-        region.barrier().await?;
-    }
+    region.until_current().await?;
     // A change may skip a Region without slots.
     match id == FIRST_REGION || !region.shard().slots().is_empty() {
         true => Ok(()),

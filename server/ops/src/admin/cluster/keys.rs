@@ -151,9 +151,7 @@ async fn in_slots<T>(
         if !has_any || (shared.is_one_of_masters() && !region.leads()) {
             continue;
         }
-        if !region.has_lease() {
-            region.barrier().await.map_err(Failure::from)?;
-        }
+        region.until_current().await.map_err(Failure::from)?;
         let dataset = region.memory();
         let view = dataset.view(DbIndex(0), shared.store.time.now_ms());
         let own = slots
