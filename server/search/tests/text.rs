@@ -281,11 +281,11 @@ fn fields_with_noindex_match_nothing_and_still_sort() {
 }
 
 #[test]
-fn a_key_with_too_many_different_words_in_all_its_fields_is_left_out() {
+fn a_key_with_very_many_different_words_in_all_its_fields_is_indexed() {
     let mut store = Store::new("SCHEMA a TEXT b TEXT");
     let text = String::from_iter((0..70_000).map(|nth| format!("{nth} ")));
     store.put("k", Doc::hash(&[("a", &text)]));
     assert_eq!(store.search("*", "").total, 1);
     store.put("k", Doc::hash(&[("a", &text), ("b", &text)]));
-    assert_eq!(store.search("*", "").total, 0);
+    assert_eq!(store.search("@a:69999 @b:69999", "").total, 1);
 }

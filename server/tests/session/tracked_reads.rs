@@ -103,8 +103,12 @@ const WAYS: [&str; 6] = [
     "MULTI\r\n{}\r\nEXEC",
     "MULTI\r\nSET other 1\r\n{}\r\nEXEC",
     "EVAL return(redis.call(unpack(ARGV))) 0 {}",
-    "EVAL redis.call('incr','other')return(redis.call(unpack(ARGV))) 0 {}",
+    SCRIPT_THAT_WRITES,
 ];
+
+/// It may not call a command whose reply differs between replicas.
+const SCRIPT_THAT_WRITES: &str =
+    "EVAL redis.call('incr','other')return(redis.call(unpack(ARGV))) 0 {}";
 
 /// Scripts are not among them: what they call is.
 #[test]
@@ -131,6 +135,12 @@ fn every_read_is_tracked_however_it_runs() {
     let (mut writer, mut client) = (node.connect(), tracking(&node, ""));
     for (make, reads) in READS {
         for (read, way) in reads.iter().flat_map(|read| WAYS.map(|way| (read, way))) {
+            let args = Vec::from_iter(read.split(' ').map(str::as_bytes));
+            let is_local =
+                state_machine::Call::find(&args).is_some_and(|it| it.command.traits.is_local);
+            if is_local && way == SCRIPT_THAT_WRITES {
+                continue;
+            }
             if read.starts_with("OBJECT") {
                 // In a script, OBJECT FREQ and IDLETIME need a policy that fits.
                 let policy = match read.contains("FREQ") {
