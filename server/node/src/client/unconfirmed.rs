@@ -57,6 +57,7 @@ impl PipelineRunner<'_> {
             && session.tracks.mode.is_none()
             && session.subscriptions.is_empty()
             && !session.login.is_outdated(&shared.store.users)
+            && shared.users_lease.has_any_answer()
             && shared.regions.root().level() >= CHECKED_USERS
             // A restored node has a level before it is part of a cluster. The usual way reports why it waits.
             && (shared.regions.root().leader().is_some() || users::ensure_bootstrapped(shared).is_ok())

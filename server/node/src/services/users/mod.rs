@@ -84,6 +84,11 @@ pub struct UsersLease {
 }
 
 impl UsersLease {
+    /// Whether a leader has answered this process. Until then, the node may not know of a pause either.
+    pub fn has_any_answer(&self) -> bool {
+        self.asked_ns.load(Ordering::Acquire) > 0
+    }
+
     fn is_valid(&self, now_ns: u64) -> bool {
         let asked_ns = self.asked_ns.load(Ordering::Acquire);
         asked_ns > 0 && now_ns < asked_ns + LEASE_NS
