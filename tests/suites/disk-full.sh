@@ -4,6 +4,7 @@
 . "$(dirname "$0")/lib.sh"
 
 need redis-cli redis-tools
+need mkfs.btrfs btrfs-progs
 begin_tests
 
 DISK=$WORK/disk
@@ -170,7 +171,6 @@ at_a_quota() {
 }
 
 if grep -qw btrfs /proc/filesystems; then
-    need mkfs.btrfs btrfs-progs
     mkdir "$WORK/btrfs"
     truncate --size 8G "$WORK/btrfs.image"
     mkfs.btrfs -q "$WORK/btrfs.image" >/dev/null
@@ -179,7 +179,7 @@ if grep -qw btrfs /proc/filesystems; then
     at_a_quota
     umount "$WORK/btrfs"
 else
-    echo "without a quota, because this kernel has no btrfs"
+    echo "not tested: a disk quota, because this kernel has no btrfs"
 fi
 
 # Three nodes with a disk each.
