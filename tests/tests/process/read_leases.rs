@@ -89,6 +89,25 @@ fn a_follower_runs_no_command_with_outdated_users() {
     }
 }
 
+/// The leader is frozen while its successor takes a key from the user. It wakes up to a write, and does not know that it was deposed.
+#[test]
+fn a_deposed_leader_runs_no_write_with_outdated_users() {
+    let cluster = Cluster::start(&PATIENT);
+    let at = cluster.leader(None);
+    let old = &cluster.nodes[at];
+    shows(old, "ACL SETUSER app on >pw ~key +@all", "OK");
+    let mut client = old.client();
+    assert_eq!(client.text(&["AUTH", "app", "pw"]), "OK");
+    assert_eq!(client.text(&["SET", "key", "old"]), "OK");
+    old.pause();
+    let new = &cluster.nodes[cluster.leader(Some(at))];
+    shows(new, "ACL SETUSER app resetkeys", "OK");
+    send(&mut client, "SET key new");
+    old.go_on();
+    assert!(client.reply().expect("a reply").is_error());
+    shows(new, "GET key", "old");
+}
+
 fn reads_follow_writes(cluster: &Cluster) {
     let mut clients = Vec::from_iter(cluster.nodes.iter().map(Server::client));
     for round in 0..27 {

@@ -1,4 +1,4 @@
-//! With `read-leases no`, a follower must confirm its users for each request. It does that together with the commands, not before them.
+//! With `read-leases no`, a node must confirm its users for each request. It does that together with the commands, not before them.
 //!
 //! Reads run while the leader is asked, and their replies count only if nothing has changed. Writes carry the version of the users that
 //! has allowed them, and the leader refuses them if it knows a newer one. In every other case the commands take the usual way afterwards.
@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use storage::level::CHECKED_USERS;
 
 use super::builder;
-use super::dispatch::{Dispatch, gate};
+use super::dispatch::{Dispatch, Passed, gate};
 use super::runner::PipelineRunner;
 use crate::region::batch::{CommandBatch, MAX_BATCH_BYTES};
 use crate::region::failure::{Failure, Refusal};
@@ -27,6 +27,9 @@ impl PipelineRunner<'_> {
         let Dispatch::Data(first) = gate(shared, self.session, self.pipeline.args(at)) else {
             return None;
         };
+        if self.leader_takes_usual_way(&first) {
+            return None;
+        }
         let mut ids = SmallVec::new();
         let (builder, _) = self.batch(at, &[first], &mut ids);
         let (in_window, mut batch) = (builder.in_window, builder.finish(self.session));
@@ -49,6 +52,16 @@ impl PipelineRunner<'_> {
         Some(next)
     }
 
+    /// On the leader, one barrier serves both the users and the reads. It also serves a write that may turn out to change nothing, and
+    /// then needs no entry.
+    fn leader_takes_usual_way(&self, first: &Passed<'_, '_>) -> bool {
+        let (regions, call) = (&self.shared.regions, first.call());
+        match call.writes() {
+            true => !first.must_write() && regions.of_call(call).is_some_and(|it| it.leads()),
+            false => !regions.is_sharded() && regions.root().leads(),
+        }
+    }
+
     fn may_run_unconfirmed(&self) -> bool {
         let (shared, session) = (self.shared, &*self.session);
         matches!(session.multi, Multi::No)
@@ -69,10 +82,6 @@ impl PipelineRunner<'_> {
         version: u64,
     ) -> Option<RouteResult> {
         let shared = self.shared;
-        // The leader's one barrier serves both the users and the reads.
-        if shared.regions.root().leads() && !shared.regions.is_sharded() {
-            return None;
-        }
         let (is_confirmed, ran) = join(
             users::try_confirm(shared),
             shared.regions.run(batch, Reads::Leader),

@@ -26,10 +26,45 @@ thread_local! {
 impl Region {
     /// Executes a write of a client of this thread. It shares an entry with others of the thread.
     pub async fn write(self: &Arc<Self>, batch: &CommandBatch) -> Result<RaftCmdResponse> {
-        if !may_propose(self, batch.properties, &batch.request) {
-            return Box::pin(self.write_admitted(batch)).await;
+        self.write_with(None, batch.clone()).await
+    }
+
+    /// [`Self::write`] for a batch that [asks for a check of its users](Self::check_users). `None` if that fails.
+    pub(crate) async fn write_checking_users(
+        self: &Arc<Self>,
+        mut batch: CommandBatch,
+    ) -> Option<Result<RaftCmdResponse>> {
+        // Read before the check, so that the check is of this term or the write is rejected.
+        let header = Box::new(RequestHeader {
+            term: self.leadership().term.get(),
+            ..RequestHeader::default()
+        });
+        match self.check_users(&mut batch.request) {
+            true => Some(self.write_with(Some(header), batch).await),
+            false => None,
         }
-        self.write_at_once(batch.clone()).await
+    }
+
+    /// False if a write asks for a check of its users, and an acknowledged change of them may be newer. The write must be bound to this
+    /// term, so that it can only be committed if this node still leads.
+    pub(crate) fn check_users(&self, request: &mut Request) -> bool {
+        if !std::mem::take(&mut request.checks_users) {
+            return true;
+        }
+        let version = std::mem::take(&mut request.users_version);
+        self.is_settled_leader() && self.store.users.version() <= version
+    }
+
+    async fn write_with(
+        self: &Arc<Self>,
+        header: Option<Box<RequestHeader>>,
+        batch: CommandBatch,
+    ) -> Result<RaftCmdResponse> {
+        if !may_propose(self, batch.properties, &batch.request) {
+            return Box::pin(self.write_admitted(header, &batch)).await;
+        }
+        self.gather(batch.properties, header, of_client(batch.request))
+            .await
     }
 
     /// Whether a batch writes, this node leads, and the admission has nothing to do.
@@ -47,12 +82,15 @@ impl Region {
         self.gather(batch.properties, None, of_client(batch.request))
     }
 
-    async fn write_admitted(self: &Arc<Self>, batch: &CommandBatch) -> Result<RaftCmdResponse> {
+    async fn write_admitted(
+        self: &Arc<Self>,
+        mut header: Option<Box<RequestHeader>>,
+        batch: &CommandBatch,
+    ) -> Result<RaftCmdResponse> {
         let mut run = BatchRun::new(self, Goal::Propose, batch.properties, &batch.request);
         if let Some(replies) = run.finish().await? {
             return Ok(response_of(replies));
         }
-        let mut header = None;
         let (request, _admission) = run.into_request(&mut header);
         self.gather(batch.properties, header, of_client(request))
             .await

@@ -441,10 +441,12 @@ impl Regions {
 async fn run_here(sender: &Sender<'_>) -> RouteResult {
     let (region, batch) = (replica_of(sender), sender.batch());
     if batch.request.checks_users {
-        // A local write is not bound to a term, which the check relies on.
-        return Err(Failure::Refused(Refusal::Remote(
-            UNCONFIRMED_USERS.to_owned(),
-        )));
+        return match region.write_checking_users(batch.clone()).await {
+            Some(written) => Ok(written?),
+            None => Err(Failure::Refused(Refusal::Remote(
+                UNCONFIRMED_USERS.to_owned(),
+            ))),
+        };
     }
     Ok(match batch.reads_only() {
         true => region.response_to_reads(&batch.request, region.read(batch, None).await?),

@@ -25,7 +25,7 @@ use crate::region::{Region, WaitTimes, header_of};
 /// `election-hold-ms` would count as an election, and make it give up.
 const HOLD_BACK_LIMIT: Duration = Duration::from_secs(5);
 
-/// The refusal of a write whose users were not confirmed. No client sees it: the other node confirms them, and sends the write again.
+/// The refusal of a write whose users were not confirmed. No client sees it: the client's node confirms them, and sends the write again.
 pub(super) const UNCONFIRMED_USERS: &str = "the users may have changed";
 
 impl Regions {
@@ -51,7 +51,7 @@ impl Regions {
         if !region.accepts(&request) && region.leads() {
             return reply(Ok(refusal(region, &request)));
         }
-        if !self.check_users(region, &mut request) {
+        if !region.check_users(&mut request) {
             return reply(Err(ForwardError::Refused {
                 reason: UNCONFIRMED_USERS.to_owned(),
             }));
@@ -139,16 +139,6 @@ impl Regions {
                 reply(replies.map(|replies| response_to_reads(&region, &batch.request, replies)));
             });
         }
-    }
-
-    /// False if a write asks for a check of its users, and an acknowledged change of them may be newer. The write is bound to this term,
-    /// so it can only be committed if this node still leads.
-    fn check_users(&self, region: &Region, request: &mut Request) -> bool {
-        if !std::mem::take(&mut request.checks_users) {
-            return true;
-        }
-        let version = std::mem::take(&mut request.users_version);
-        region.is_settled_leader() && self.store.users.version() <= version
     }
 
     /// While a script runs for long: an error for each reply that a request would have.

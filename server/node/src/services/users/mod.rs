@@ -9,7 +9,7 @@
 //! node that is far behind in the log still serves its clients. The response also carries the pause ([`crate::store::pause`]).
 //!
 //! **With `read-leases no`,** the default, an answer counts only for the requests that had arrived before the question left. Most commands
-//! at a follower do not wait for it (`client::unconfirmed`). Reads with CLIENT STALENESS still use the lease.
+//! do not wait for it (`client::unconfirmed`). Reads with CLIENT STALENESS still use the lease.
 //!
 //! **If the Root's leader is missing or slow,** any Region with slots renews the lease: a change is acknowledged only once all have it.
 //!
