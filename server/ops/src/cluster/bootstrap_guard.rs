@@ -73,8 +73,8 @@ fn doubt_from(backups: anyhow::Result<Option<String>>) -> Option<String> {
         Ok(found) => found.map(|url| {
             format!(
                 "its data directory is empty, but backup-url has backups of this cluster. If another node has the data, start that node. \
-                 To restore the backups, start all nodes with empty data directories and --restore {url}. To bootstrap an empty cluster \
-                 instead, send RAFT.CLUSTER INIT"
+                 To restore the backups, stop all nodes, delete the files that this start has left in their data directories, and start \
+                 them with --restore {url}. To bootstrap an empty cluster instead, send RAFT.CLUSTER INIT"
             )
         }),
         Err(error) => Some(format!(

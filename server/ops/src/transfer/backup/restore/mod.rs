@@ -161,7 +161,7 @@ fn is_due(settings: &Settings) -> anyhow::Result<bool> {
         let done = fs::read_to_string(dir.join(MARK));
         ensure!(
             done.is_ok_and(|done| done == order(url, settings)),
-            "restore: {} has data already. Use an empty dir",
+            "restore: {} has data already, or the files of an earlier start. Use an empty dir",
             dir.display()
         );
         return Ok(false);
