@@ -188,6 +188,8 @@ impl CommandBatch {
         Self::own(Request {
             commands: commands.freeze(),
             needs_level: needs_level.0,
+            // It may have come to the coordinator only together with the other commands.
+            crosses_regions: false,
             ..request.clone()
         })
     }

@@ -141,3 +141,30 @@ fn a_pipeline_beyond_the_limits_of_the_coordinator_runs_but_such_an_mset_is_refu
     );
     assert_eq!(say(client, "EXISTS {a}-0 {b}-0"), "0");
 }
+
+#[test]
+fn a_pipeline_that_the_coordinator_rejects_for_lack_of_room_gets_each_commands_own_reply() {
+    let cluster = three_regions(&["--maxmemory", "3mb", "--maxmemory-policy", "volatile-lru"]);
+    let (value, mut count) = ("v".repeat(100_000), 0);
+    let writer = &mut cluster.nodes[0].client();
+    until("the cache is full", || {
+        count += 1;
+        let sets = KEYS.map(|key| {
+            say(
+                writer,
+                &format!(
+                    "SET {{{}}}-{count} {value}",
+                    key.trim_matches(['{', '}', '2'])
+                ),
+            )
+        });
+        sets.iter().all(|it| it.starts_with("OOM")).then_some(())
+    });
+    for node in &cluster.nodes {
+        let replies = pipe(&mut node.client(), &KEYS.map(|key| format!("SET {key} 1")));
+        assert!(
+            replies.iter().all(|it| it.starts_with("OOM") || it == "OK"),
+            "{replies:?}"
+        );
+    }
+}
