@@ -146,25 +146,18 @@ fn a_pipeline_beyond_the_limits_of_the_coordinator_runs_but_such_an_mset_is_refu
 fn a_pipeline_that_the_coordinator_rejects_for_lack_of_room_gets_each_commands_own_reply() {
     let cluster = three_regions(&["--maxmemory", "3mb", "--maxmemory-policy", "volatile-lru"]);
     let (value, mut count) = ("v".repeat(100_000), 0);
-    let writer = &mut cluster.nodes[0].client();
-    until("the cache is full", || {
+    let mut clients = Vec::from_iter(cluster.nodes.iter().map(|it| it.client()));
+    // On a full cluster, a node may reject the writes without asking the coordinator. So the pipelines run while it fills up.
+    until("the Region is full", || {
         count += 1;
-        let sets = KEYS.map(|key| {
-            say(
-                writer,
-                &format!(
-                    "SET {{{}}}-{count} {value}",
-                    key.trim_matches(['{', '}', '2'])
-                ),
-            )
-        });
-        sets.iter().all(|it| it.starts_with("OOM")).then_some(())
+        let filled = say(&mut clients[0], &format!("SET {{a}}-{count} {value}"));
+        for client in &mut clients {
+            let replies = pipe(client, &KEYS.map(|key| format!("SET {key} 1")));
+            assert!(
+                replies.iter().all(|it| it.starts_with("OOM") || it == "OK"),
+                "{replies:?}"
+            );
+        }
+        filled.starts_with("OOM").then_some(())
     });
-    for node in &cluster.nodes {
-        let replies = pipe(&mut node.client(), &KEYS.map(|key| format!("SET {key} 1")));
-        assert!(
-            replies.iter().all(|it| it.starts_with("OOM") || it == "OK"),
-            "{replies:?}"
-        );
-    }
 }
