@@ -79,7 +79,7 @@ pub(super) const ROWS: &[Directive] = &[
          `cluster-peers`. If the value is empty, the node announces its address from `cluster-peers`, or the first `bind` address if it \
          is not listed there.",
     )
-    .run_time(),
+    .per_node(),
     Directive::new(
         "cluster-announce-hostname",
         "\"\"",
@@ -88,7 +88,7 @@ pub(super) const ROWS: &[Directive] = &[
          `CLUSTER SHARDS` and `CLUSTER NODES` show the name. Clients are redirected to it only with `cluster-preferred-endpoint-type \
          hostname`. Other nodes never use it.",
     )
-    .run_time(),
+    .per_node(),
     Directive::new(
         "cluster-preferred-endpoint-type",
         "ip",
@@ -106,14 +106,14 @@ pub(super) const ROWS: &[Directive] = &[
         "The port that clients use to reach this node through a proxy or a container's port mapping. `0` means the value of `port`. This \
          node's entry in `cluster-peers` may contain either of the two ports.",
     )
-    .run_time(),
+    .per_node(),
     Directive::new(
         "cluster-announce-tls-port",
         "0",
         int_of!(cluster_announce_tls_port, 0, 65535),
         "The port that TLS clients use to reach this node through a proxy or a port mapping. `0` means the value of `tls-port`.",
     )
-    .run_time(),
+    .per_node(),
     Directive::new(
         "cluster-announce-bus-port",
         "0",
@@ -162,7 +162,7 @@ pub(super) const ROWS: &[Directive] = &[
         "Allows a node with an empty data directory to bootstrap a new cluster. With `no`, it never does, not even on `RAFT.CLUSTER INIT`, \
          but it can still join an existing cluster. See docs/operating.md#a-second-cluster.",
     )
-    .run_time()
+    .per_node()
     .own(),
     Directive::new(
         "self-repair",
@@ -229,7 +229,7 @@ pub(super) const ROWS: &[Directive] = &[
         "The priority of this node for becoming the leader. The leader transfers leadership to a node with a higher priority as soon as \
          that node has caught up, unless its disk or its network is or has lately been worse. See docs/zones.md.",
     )
-    .run_time()
+    .per_node()
     .own(),
     Directive::new(
         "election-timeout-ms",
@@ -304,6 +304,6 @@ pub(super) const ROWS: &[Directive] = &[
          New commands, and fixes that change the result of a write, remain disabled. A single node with `yes` holds back the whole \
          cluster. To finalise the upgrade, set `no` on all nodes. Finalising cannot be undone. See docs/operating.md#roll-back.",
     )
-    .run_time()
+    .per_node()
     .own(),
 ];

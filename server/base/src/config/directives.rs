@@ -35,6 +35,8 @@ pub struct Directive {
 enum DirectiveAccess {
     /// CONFIG SET may change it.
     RunTime,
+    /// As `RunTime`, but it describes one machine, so CONFIG SET never changes it on other nodes.
+    PerNode,
     /// As `RunTime`, and it can be set for the cluster. It decides what clients see, so nodes that differ in it are reported.
     ClusterWide,
     /// As `ClusterWide`, but only a leader's value has an effect. So CONFIG SET on one node overrides all others.
@@ -91,6 +93,12 @@ impl Directive {
         self
     }
 
+    /// Like [`Self::run_time`], for a directive that describes one machine, such as an address or a path.
+    pub(super) const fn per_node(mut self) -> Self {
+        self.access = DirectiveAccess::PerNode;
+        self
+    }
+
     /// Marks the directive as cluster-wide. Older versions skip unknown cluster settings, so a new one needs a [`storage::level`].
     pub(super) const fn cluster_wide(mut self) -> Self {
         self.access = DirectiveAccess::ClusterWide;
@@ -132,7 +140,10 @@ impl Directive {
 
     /// Whether CONFIG SET may change it.
     pub fn is_mutable(&self) -> bool {
-        self.access == DirectiveAccess::RunTime || self.is_cluster_wide()
+        matches!(
+            self.access,
+            DirectiveAccess::RunTime | DirectiveAccess::PerNode
+        ) || self.is_cluster_wide()
     }
 
     /// Whether RAFT.CLUSTER SET may set it.

@@ -126,7 +126,7 @@ pub const ROWS: &[Directive] = &[
          take over.",
     )
     .aliases(&["slave-priority"])
-    .run_time(),
+    .per_node(),
     Directive::new(
         "replica-serve-stale-data",
         "yes",

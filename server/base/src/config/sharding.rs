@@ -93,7 +93,7 @@ pub const ROWS: &[Directive] = &[
         "The failure domain of this node, such as a rack or an availability zone. It applies only with `shard-replicas`. The cluster \
          spreads the replicas of each Region (shard) across the zones. If the value is empty, the node is in a zone of its own.",
     )
-    .run_time()
+    .per_node()
     .own(),
     Directive::new(
         "ordered-pipelines",

@@ -29,14 +29,14 @@ pub const ROWS: &[Directive] = &[
         "The certificate of this node, in PEM format. Put any intermediate certificates after it in the same file. The server reloads all \
          certificate and key files when they change, and uses the new contents for new connections.",
     )
-    .run_time(),
+    .per_node(),
     Directive::new(
         "tls-key-file",
         "\"\"",
         text_of!(tls.key_file, "a path"),
         "The private key for `tls-cert-file`, in PEM format. The key must be unencrypted, so protect the file with file permissions.",
     )
-    .run_time(),
+    .per_node(),
     Directive::new(
         "tls-client-cert-file",
         "\"\"",
@@ -44,14 +44,14 @@ pub const ROWS: &[Directive] = &[
         "The certificate that this node presents when it connects to another server. If the value is empty, the node presents \
          `tls-cert-file`.",
     )
-    .run_time(),
+    .per_node(),
     Directive::new(
         "tls-client-key-file",
         "\"\"",
         text_of!(tls.client_key_file, "a path"),
         "The private key for `tls-client-cert-file`.",
     )
-    .run_time(),
+    .per_node(),
     Directive::new(
         "tls-ca-cert-file",
         "\"\"",
@@ -59,7 +59,7 @@ pub const ROWS: &[Directive] = &[
         "The certificates of the trusted certificate authorities (CAs), in PEM format. The certificates of clients and of other nodes \
          must be issued by one of these CAs.",
     )
-    .run_time(),
+    .per_node(),
     Directive::new(
         "tls-ca-cert-dir",
         "\"\"",
@@ -67,7 +67,7 @@ pub const ROWS: &[Directive] = &[
         "A directory with the certificates of trusted certificate authorities. The server reads the files whose names end in `.pem`, \
          `.crt` or `.cer`, and the links that `openssl rehash` creates.",
     )
-    .run_time(),
+    .per_node(),
     Directive::new(
         "tls-auth-clients",
         "yes",
