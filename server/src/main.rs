@@ -9,8 +9,8 @@ use base::config::document;
 use base::config::source::{self, Invocation};
 use base::config::{AppendFsync, Config};
 use base::process::bootstrap;
-use base::process::bootstrap::PidFile;
 use base::process::open_files;
+use base::process::pid_file::PidFile;
 use base::process::privacy;
 use base::process::version::TINYKV_VERSION;
 use ops::playground::{self, PlaygroundArgs};
@@ -21,6 +21,7 @@ use os::allocator::Mimalloc;
 use os::logging::{self, LogLevel};
 use os::system;
 use server::COMMIT;
+use server::net::unix_socket;
 use server::server::ExitReason;
 
 /// Chosen by measurement; see docs/design/memory.md.
@@ -127,13 +128,10 @@ fn serve(config: Config) -> ExitCode {
         tracing::warn!("disable-thp: cannot turn off transparent huge pages: {error}");
     }
     open_files::fit(&config);
-    let _pid_file = match PidFile::write(&settings) {
-        Ok(file) => file,
-        Err(error) => return refuse(&format!("pidfile {}: {error}", settings.pidfile)),
-    };
+    let _pid_file = PidFile::write(&settings.pidfile);
     match server::server::run(config) {
         Ok(ExitReason::Stopped) => {
-            remove_unix_socket(&settings.unixsocket);
+            unix_socket::remove(&settings.unixsocket);
             ExitCode::SUCCESS
         }
         // The new process would not be a test server, and would open the configured directory.
@@ -145,15 +143,6 @@ fn serve(config: Config) -> ExitCode {
             tracing::error!("cannot serve: {error:#}");
             refuse(&format!("{error:#}"))
         }
-    }
-}
-
-/// As in Redis, a clean stop removes the socket's file. An empty path means that there is none.
-fn remove_unix_socket(path: &str) {
-    if !path.is_empty()
-        && let Err(error) = std::fs::remove_file(path)
-    {
-        tracing::warn!("cannot remove the Unix socket {path}: {error}");
     }
 }
 

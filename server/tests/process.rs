@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 
@@ -203,6 +204,54 @@ fn a_configured_server_from_start_to_shutdown() {
 
     let mut server = Server::start(dir.path(), &["--loglevel", "warning"]);
     assert_eq!(server.connect().text("GET k"), "v");
+}
+
+#[test]
+fn a_pid_file_that_cannot_be_written_is_only_a_warning() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = |name: &str| dir.path().join(name).display().to_string();
+    let (pid, log) = (path("missing/pid"), path("log"));
+    let mut server = Server::start(dir.path(), &["--pidfile", &pid, "--logfile", &log]);
+    assert_eq!(server.connect().text("PING"), "PONG");
+    until("the warning", || {
+        let log = fs::read_to_string(&log).ok()?;
+        log.contains("cannot write pidfile").then_some(())
+    });
+}
+
+#[test]
+fn a_second_server_leaves_the_socket_and_the_pid_file_of_the_first() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let other_dir = tempfile::tempdir().expect("a directory");
+    let path = |name: &str| dir.path().join(name).display().to_string();
+    let (pid, socket) = (path("pid"), path("socket"));
+    let options = ["--pidfile", &pid, "--unixsocket", &socket];
+    let owns_both = |server: &mut Server| {
+        server.connect().text("PING");
+        let id = server.child.id();
+        assert_eq!(fs::read_to_string(&pid).expect("read"), format!("{id}\n"));
+        let mut stream = UnixStream::connect(&socket).expect("a connection");
+        stream.write_all(b"INFO\r\nQUIT\r\n").expect("sent");
+        let info = std::io::read_to_string(stream).expect("a reply");
+        assert!(info.contains(&format!("process_id:{id}\r\n")), "{info}");
+    };
+    let mut first = Server::start(dir.path(), &options);
+    owns_both(&mut first);
+
+    assert!(!Server::start(other_dir.path(), &options).wait().success());
+    owns_both(&mut first);
+    let mut second = Server::start(other_dir.path(), &options[..2]);
+    second.connect().call("SHUTDOWN");
+    assert!(second.wait().success());
+    owns_both(&mut first);
+
+    // A crash leaves both files behind.
+    drop(first);
+    let mut next = Server::start(dir.path(), &options);
+    owns_both(&mut next);
+    next.connect().call("SHUTDOWN");
+    assert!(next.wait().success());
+    assert!(!Path::new(&pid).exists() && !Path::new(&socket).exists());
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
@@ -36,6 +35,7 @@ use super::hang_guard::HangGuard;
 use super::http::{HttpContext, HttpServer};
 use super::replica;
 use super::sentinel::Sentinel;
+use super::unix_socket;
 
 /// The most connections that may wait for one I/O thread to take them over.
 const MAX_HANDOVERS: usize = 1024;
@@ -80,7 +80,7 @@ impl Listeners {
         let tls = bind_all(settings.tls.port, "--tls-port", settings)?;
         let sentinel = bind_all(settings.sentinel_port, "--sentinel-port", settings)?;
         let unix = (!settings.unixsocket.is_empty())
-            .then(|| bind_unix(settings))
+            .then(|| unix_socket::bind(settings))
             .transpose()?;
         let metrics = bind_all(settings.metrics_port, "--metrics-port", settings)?;
         let http = (!metrics.is_empty())
@@ -182,27 +182,6 @@ fn bind_tcp(host: &str, port: u16, settings: &Settings) -> io::Result<std::net::
     socket.bind(&address.into())?;
     socket.listen(settings.tcp_backlog as i32)?;
     Ok(socket.into())
-}
-
-fn bind_unix(settings: &Settings) -> anyhow::Result<std::os::unix::net::UnixListener> {
-    let path = &settings.unixsocket;
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(error)
-                .with_context(|| format!("cannot replace the old Unix socket {path}"));
-        }
-        _ => {}
-    }
-    let listener = std::os::unix::net::UnixListener::bind(path)
-        .with_context(|| format!("cannot listen on {path}"))?;
-    if settings.unixsocketperm != 0 {
-        std::fs::set_permissions(
-            path,
-            std::fs::Permissions::from_mode(settings.unixsocketperm),
-        )?;
-    }
-    listener.set_nonblocking(true)?;
-    Ok(listener)
 }
 
 /// A connection on its way to its thread.

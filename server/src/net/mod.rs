@@ -9,5 +9,6 @@ mod http;
 pub mod listener;
 mod replica;
 mod sentinel;
+pub mod unix_socket;
 
 pub use listener::{IoThreads, Listeners};

@@ -1,10 +1,8 @@
-//! Process setup around the server: logging a panic and stopping, the pid file, signals.
+//! Process setup around the server: logging a panic and stopping, and signals.
 
 use std::backtrace::Backtrace;
-use std::fs;
 use std::io;
 use std::panic::PanicHookInfo;
-use std::path::PathBuf;
 
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -49,29 +47,6 @@ pub fn survive_hangup() {
     unsafe { libc::signal(libc::SIGHUP, libc::SIG_IGN) };
 }
 
-/// The file that names this process while it runs.
-#[derive(Debug)]
-pub struct PidFile(PathBuf);
-
-impl PidFile {
-    /// Writes the file. `None` if no `pidfile` is configured.
-    pub fn write(settings: &Settings) -> io::Result<Option<Self>> {
-        if settings.pidfile.is_empty() {
-            return Ok(None);
-        }
-        fs::write(&settings.pidfile, format!("{}\n", std::process::id()))?;
-        Ok(Some(Self(PathBuf::from(&settings.pidfile))))
-    }
-}
-
-impl Drop for PidFile {
-    fn drop(&mut self) {
-        if let Err(error) = fs::remove_file(&self.0) {
-            tracing::warn!("pidfile {}: {error}", self.0.display());
-        }
-    }
-}
-
 /// Waits for SIGTERM or SIGINT, and returns its name. A second signal while the server stops ends the process at once.
 pub async fn stop_signal() -> io::Result<&'static str> {
     let mut terminate = signal(SignalKind::terminate())?;
@@ -91,31 +66,4 @@ pub async fn stop_signal() -> io::Result<&'static str> {
         std::process::exit(1);
     });
     Ok(name)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_pid_file_lives_as_long_as_its_handle() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let path = dir.path().join("pid");
-        let settings = Settings {
-            pidfile: path.to_str().expect("UTF-8").to_owned(),
-            ..Settings::default()
-        };
-        let file = PidFile::write(&settings).expect("written");
-        assert_eq!(
-            fs::read_to_string(&path).expect("read"),
-            format!("{}\n", std::process::id())
-        );
-        drop(file);
-        assert!(!path.exists());
-        assert!(
-            PidFile::write(&Settings::default())
-                .expect("nothing to do")
-                .is_none()
-        );
-    }
 }

@@ -3,6 +3,7 @@
 pub mod bootstrap;
 pub mod folders;
 pub mod open_files;
+pub mod pid_file;
 pub mod privacy;
 pub mod supervisor;
 pub mod version;
