@@ -19,7 +19,9 @@ pub enum LineHandling {
 pub fn find(name: &str, words: &[String]) -> Option<LineHandling> {
     let name = name.to_ascii_lowercase();
     if let Some((_, off, advice)) = SWITCHED_OFF.iter().find(|(known, ..)| *known == name) {
-        let is_off = matches!(words, [word] if word.eq_ignore_ascii_case(off));
+        let is = |value: &str| matches!(words, [word] if word.eq_ignore_ascii_case(value));
+        // Raft never elects a node that lacks committed writes.
+        let is_off = is(off) || (*advice == NO_FAILOVER && is("if-empty"));
         return Some(match is_off {
             true => LineHandling::Ignored,
             false => LineHandling::Refused(advice),
@@ -127,9 +129,39 @@ const UNMET: &[(&[&str], &[&str], &str)] = &[
     ),
     (&["enable-module-command"], &["no"], "there are no modules"),
     (
-        &["lua-enable-deprecated-api"],
+        &["lua-enable-deprecated-api", "lua-enable-insecure-api"],
         &[],
         "scripts always have getfenv and setfenv, and never newproxy",
+    ),
+    (
+        &["maxclients-reserved", "priority-subnets"],
+        &["0", ""],
+        "all clients share maxclients, and none has priority. Health probes and the status page at metrics-port do not count",
+    ),
+    (
+        &["maxmemory-scripts"],
+        &["0"],
+        "the memory of scripts has fixed limits; see docs/limits.md",
+    ),
+    (
+        &["cluster-replica-priority"],
+        &["0"],
+        "to keep a node from becoming the leader, set replica-priority 0",
+    ),
+    (
+        &["repl-compression"],
+        &["no", "0"],
+        "replication from and to Redis is not compressed",
+    ),
+    (
+        &["repl-throttling-enabled"],
+        &["no"],
+        "writes do not wait for a Redis replica, which client-output-buffer-limit disconnects if it lags",
+    ),
+    (
+        &["stream-stats"],
+        &["no"],
+        "INFO has no section about streams; use XINFO",
     ),
     (
         &["oom-score-adj"],
@@ -143,7 +175,9 @@ const UNMET: &[(&[&str], &[&str], &str)] = &[
     ),
 ];
 
-/// Directives of Valkey, and of Redis versions other than 7.2. The directives of 7.2 are in [`inert`].
+/// Directives of Valkey up to 9.2, and of Redis and its modules up to 8.12. The directives of Redis 7.2 are in [`inert`].
+///
+/// `cluster-bus-port-protected-mode` is always met, because nodes must prove the cluster secret.
 const IGNORED: &[&str] = &[
     "active-defrag-cycle-us",
     "aof-disable-auto-gc",
@@ -153,25 +187,45 @@ const IGNORED: &[&str] = &[
     "array-sparse-kmax",
     "array-sparse-kmin",
     "availability-zone",
+    "backup-sealed-ttl",
+    "backupdirname",
     "bgsave-cpulist",
     "bio-cpulist",
     "cluster-blacklist-ttl",
+    "cluster-bus-port-protected-mode",
     "cluster-compatibility-sample-ratio",
     "cluster-config-save-behavior",
     "cluster-manual-failover-timeout",
+    "cluster-message-gossip-perc",
     "cluster-ping-interval",
+    "cluster-replica-priority",
     "cluster-slot-migration-handoff-max-lag-bytes",
     "cluster-slot-migration-log-max-len",
     "cluster-slot-migration-max-archived-tasks",
     "cluster-slot-migration-sync-buffer-drain-timeout",
     "cluster-slot-migration-write-pause-timeout",
     "cluster-slot-stats-enabled",
+    "config-rewrite-source-aware",
+    "debug-context",
     "dual-channel-replication-enabled",
     "enable-debug-assert",
     "events-per-io-thread",
     "extended-redis-compatibility",
+    "forkless-infrastructure-enabled",
+    "forkless-policy",
+    "hash-max-template-entries",
+    "hash-min-template-entries",
+    "hash-rdb-load-max-template-entries",
+    "hash-rdb-load-min-template-entries",
+    "hash-rdb-load-template-disassembly-threshold",
     "hash-seed",
     "hide-user-data-from-log",
+    "hotkeys-sampling-percentage",
+    "hotkeys-top-k",
+    "hotkeys-window-seconds",
+    "io-threads-always-active",
+    "io-threads-client-types",
+    "json-legacy-rdb-depth-limit",
     "key-memory-histograms",
     "lazyexpire-nested-arbitrary-keys",
     "list-max-ziplist-entries",
@@ -181,24 +235,50 @@ const IGNORED: &[&str] = &[
     "log-timestamp-format",
     "lookahead",
     "lua-enable-deprecated-api",
+    "lua-enable-insecure-api",
     "lua-replicate-commands",
     "max-new-connections-per-cycle",
     "max-new-tls-connections-per-cycle",
+    "maxclients-reserved",
+    "maxmemory-scripts",
+    "min-io-threads-avoid-copy-reply",
+    "min-string-size-avoid-copy-reply",
+    "min-string-size-avoid-copy-reply-threaded",
     "mptcp",
+    "off-cpu-tracking",
     "prefetch-batch-max-size",
+    "priority-preemptive-poll-interval-us",
+    "priority-subnets",
     "rdb-version-check",
     "rdma-bind",
     "rdma-completion-vector",
     "rdma-rx-size",
+    "repl-compression",
+    "repl-compression-max-latency",
     "repl-mptcp",
     "repl-rdb-channel",
+    "repl-throttling-enabled",
     "replica-full-sync-buffer-limit",
+    "req-res-logfile",
+    "search-_disk-async-read-pool-size",
+    "search-_disk-async-read-queue-factor",
+    "search-disk-drop-read-cache",
+    "search-disk-max-open-files",
+    "search-disk-memory-limit-percentage",
+    "search-disk-use-direct-reads",
+    "search-disk-write-buffer-min-percentage",
+    "search-disk-write-buffer-per-index-mb",
+    "search-internal-resp-schema",
+    "search-min-maintenance-workers",
+    "search-optimize-partial-update",
     "server-cpulist",
     "slot-migration-max-failover-repl-bytes",
     "slowlog-entry-max-argc",
     "slowlog-entry-max-string-len",
+    "stream-stats",
     "tcp-keepalive-probes",
     "tls-auto-reload-interval",
+    "ts-topology-events",
     "use-exit-on-panic",
     "vset-force-single-threaded-execution",
     "watchdog-period",
@@ -216,11 +296,21 @@ const SWITCHED_OFF: &[(&str, &str, &str)] = &[
         "",
         "connections to other nodes leave from the address that the system chooses; remove this line",
     ),
+    (
+        "bitmap-default-roaring",
+        "no",
+        "bitmaps are always strings, so a sparse one takes its full length; remove this line",
+    ),
     ("cf-bucket-size", "2", FILTER_DEFAULTS),
     ("cf-expansion-factor", "1", FILTER_DEFAULTS),
     ("cf-initial-size", "1024", FILTER_DEFAULTS),
     ("cf-max-expansions", "32", FILTER_DEFAULTS),
     ("cf-max-iterations", "20", FILTER_DEFAULTS),
+    (
+        "client-default-resp",
+        "2",
+        "connections begin with RESP2; remove this line, and have clients send HELLO 3",
+    ),
     ("cluster-replica-no-failover", "no", NO_FAILOVER),
     ("cluster-slave-no-failover", "no", NO_FAILOVER),
     (
@@ -234,6 +324,16 @@ const SWITCHED_OFF: &[(&str, &str, &str)] = &[
         "TinyKV does not speak Gopher; remove this line",
     ),
     (
+        "json-auto-create-deep-paths",
+        "no",
+        "JSON commands do not create missing parents; remove this line, and have clients create them",
+    ),
+    (
+        "preload-file",
+        "",
+        "replace this line by import with the path of the RDB file, of the append-only file, or of its directory",
+    ),
+    (
         "rdma-port",
         "0",
         "TinyKV has no RDMA; remove this line, and use port",
@@ -243,10 +343,23 @@ const SWITCHED_OFF: &[(&str, &str, &str)] = &[
         "0",
         "TinyKV does not mark its packets; remove this line",
     ),
+    ("tls-alt-cert-file", "", ONE_CERTIFICATE),
+    ("tls-alt-key-file", "", ONE_CERTIFICATE),
+    ("tls-alt-key-file-pass", "", ONE_CERTIFICATE),
     (
         "tls-auth-clients-user",
         "off",
         "a certificate selects no user here; remove this line, and have clients send AUTH",
+    ),
+    (
+        "tls-expected-peer-name",
+        "",
+        "names in the certificates of other servers are not checked; use a CA that signs only your servers, and remove this line",
+    ),
+    (
+        "tls-groups",
+        "",
+        "the groups for key exchange cannot be restricted; see docs/security.md, and remove this line",
     ),
     (
         "unixsocketgroup",
@@ -258,6 +371,9 @@ const SWITCHED_OFF: &[(&str, &str, &str)] = &[
 const FILTER_DEFAULTS: &str = "the defaults of filters are fixed; remove this line, and create each filter with BF.RESERVE or CF.RESERVE";
 
 const ANNOUNCE: &str = "clients are told cluster-announce-ip and cluster-announce-port; use these";
+
+const ONE_CERTIFICATE: &str =
+    "a node presents only tls-cert-file to its clients; remove the lines tls-alt-*";
 
 const KEY_PASSWORD: &str =
     "TinyKV reads private keys that are not encrypted; write this one without a password";
@@ -274,6 +390,10 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     ("replica-announce-", ANNOUNCE),
     ("replicaof", REPLICAOF),
+    (
+        "role",
+        "TinyKV has no ACL roles; replace role= in each user by the rules of that role in parentheses, and remove this line",
+    ),
     (
         "sentinel",
         "this is the configuration file of a Redis Sentinel. TinyKV needs no Sentinel, because its nodes elect their leader. Give \
@@ -309,6 +429,43 @@ mod tests {
                 IGNORED.contains(name) || directives::with_inert().any(|row| row.is_named(name));
             assert!(is_known, "{name}");
         }
+    }
+
+    #[test]
+    fn directives_of_newer_releases_are_ignored_only_if_nobody_relies_on_them() {
+        let outcome = |line: &str| {
+            let words = crate::config::lines::split(line).expect("words");
+            match (verdict(line), unmet(&words[0], &words[1..])) {
+                (None, _) => "unknown",
+                (Some(LineHandling::Refused(_)), _) => "refused",
+                (Some(LineHandling::Ignored), Some(_)) => "warning",
+                (Some(LineHandling::Ignored), None) => "ignored",
+            }
+        };
+        for (name, default, other, expected) in [
+            ("backupdirname", "backupdir", "copies", "ignored"),
+            ("backup-sealed-ttl", "0", "60", "ignored"),
+            ("hash-min-template-entries", "0", "4", "ignored"),
+            ("off-cpu-tracking", "yes", "no", "ignored"),
+            ("cluster-bus-port-protected-mode", "yes", "no", "ignored"),
+            ("cluster-replica-no-failover", "no", "if-empty", "ignored"),
+            ("cluster-replica-no-failover", "no", "yes", "refused"),
+            ("repl-compression", "no", "lz4", "warning"),
+            ("repl-compression", "0", "3", "warning"),
+            ("repl-throttling-enabled", "no", "yes", "warning"),
+            ("maxclients-reserved", "0", "16", "warning"),
+            ("maxmemory-scripts", "0", "5%", "warning"),
+            ("bitmap-default-roaring", "no", "yes", "refused"),
+            ("json-auto-create-deep-paths", "no", "yes", "refused"),
+            ("preload-file", "''", "rdb:/a.rdb", "refused"),
+            ("tls-alt-cert-file", "''", "rsa.crt", "refused"),
+            ("tls-expected-peer-name", "''", "kv.example.com", "refused"),
+            ("tls-groups", "''", "X25519MLKEM768", "refused"),
+        ] {
+            assert_eq!(outcome(&format!("{name} {default}")), "ignored", "{name}");
+            assert_eq!(outcome(&format!("{name} {other}")), expected, "{name}");
+        }
+        assert_eq!(outcome("role reader ~* +@read"), "refused");
     }
 
     #[test]
