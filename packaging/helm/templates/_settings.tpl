@@ -34,6 +34,11 @@
 {{ with .Values.auth.password }}{{ print (include "tinykv.job" $) . | sha256sum | trunc 8 }}{{ end }}
 {{- end }}
 
+{{/* Quotes a text for `args` or `env`, where Kubernetes expands $(NAME) and reads $$ as $. */}}
+{{- define "tinykv.literal" -}}
+{{ toString . | replace "$" "$$" | quote }}
+{{- end }}
+
 {{/* The directives that name no file, as items of `args`. docs/sizing.md has the rules for maxmemory. */}}
 {{- define "tinykv.directives" -}}
 {{- $memory := include "tinykv.memoryMi" . }}
@@ -55,7 +60,7 @@
 {{- range kindIs "slice" $values | ternary $values (list $values) }}
 - --{{ $name }}
 {{- /* YAML reads yes as true, and Helm prints a million as 1e+06. */}}
-- {{ if kindIs "bool" . }}{{ ternary "yes" "no" . | quote }}{{ else if kindIs "float64" . }}{{ int64 . | quote }}{{ else }}{{ quote . }}{{ end }}
+- {{ if kindIs "bool" . }}{{ ternary "yes" "no" . | quote }}{{ else if kindIs "float64" . }}{{ int64 . | quote }}{{ else }}{{ include "tinykv.literal" . }}{{ end }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -88,7 +88,7 @@ spec:
             - /etc/tinykv/cluster-secret
             {{- end }}
             {{- with .Values.backup.url }}
-            - {{ print "--backup-url=" . | quote }}
+            - {{ print "--backup-url=" . | include "tinykv.literal" }}
             {{- end }}
             {{- with .Values.backup.role }}
             - --backup-role={{ . }}
@@ -131,7 +131,7 @@ spec:
             - {name: AWS_REGION, value: {{ quote . }}}
             {{- end }}
             {{- with .Values.backup.endpoint }}
-            - {name: AWS_ENDPOINT_URL_S3, value: {{ quote . }}}
+            - {name: AWS_ENDPOINT_URL_S3, value: {{ include "tinykv.literal" . }}}
             {{- end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           {{- with .Values.backup.credentialsSecret }}

@@ -168,6 +168,15 @@ def test_values_become_directives(tmp_path: Path, values: str, directives: str) 
     assert "command line: " not in run(os.environ["TINYKV_BIN"], "--backup", "list", *directives.split(), fails=True)
 
 
+def test_dollar_signs_survive_the_expansion_by_kubernetes(tmp_path: Path) -> None:
+    values = "{config: {masterauth: 'pa$$word$(NAMESPACE)$'}, backup: {url: 's3://a/$$b', role: instance}}"
+    (tmp_path / "values").write_text(values)
+    found = {it["name"]: it.get("args", []) for it in containers(render_all("-f", tmp_path / "values"))}
+    for name in ("tinykv", "before"):
+        assert "pa$$$$word$$(NAMESPACE)$$" in found[name]
+    assert "--backup-url=s3://a/$$$$b" in found["tinykv"]
+
+
 @pytest.mark.parametrize(("options", "value"), [([], "new"), (["--set=encryptNodes=true"], "yes"), (["--set=encryptNodes=false"], "no")])
 def test_links_are_encrypted_on_new_volumes_by_default(options: list[str], value: str) -> None:
     assert {"name": "TINYKV_CLUSTER_ENCRYPTION", "value": value} in server(render(*options))["env"]
