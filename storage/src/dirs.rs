@@ -1,12 +1,14 @@
-//! Directories that survive a power cut and are private to their owner.
+//! Directories that survive a power cut, and the permissions that keep them and their files private.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
 /// All permissions for the owner.
 const OWNER: u32 = 0o700;
+const OWNER_FILE: u32 = 0o600;
+const GROUP_READ: u32 = 0o040;
 const GROUP: u32 = 0o070;
 const OTHERS: u32 = 0o007;
 
@@ -15,16 +17,34 @@ pub fn make(dir: &Path) -> io::Result<()> {
     make_with(dir, OWNER)
 }
 
-/// Creates a directory within one of this server's. If the parent is open to its group but not to others, the operator wants that group to
-/// read it, perhaps for backups. The new directory then gets the same group permissions.
+/// Creates a directory within one of this server's. It is open to the group with which the parent is [`shared`].
 pub fn make_within(parent: &Path, name: &str) -> io::Result<()> {
-    let of_parent = mode(parent)?;
-    let group = if of_parent & OTHERS == 0 {
-        of_parent & GROUP
-    } else {
-        0
-    };
-    make_with(&parent.join(name), OWNER | group)
+    make_with(&parent.join(name), OWNER | shared(mode(parent)?))
+}
+
+/// The permissions for a new file in `dir`: its owner's, and reading for the group with which `dir` is [`shared`].
+pub fn file_mode(dir: &Path) -> io::Result<u32> {
+    Ok(OWNER_FILE | (shared(mode(dir)?) & GROUP_READ))
+}
+
+/// Creates a file in place of any with that name. An existing file would keep its permissions, and whoever has it open could go on reading.
+pub fn create_anew(path: &Path, mode: u32) -> io::Result<File> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => File::options()
+            .write(true)
+            .create_new(true)
+            .mode(mode)
+            .open(path),
+    }
+}
+
+/// The group's permissions in `mode`, if they were given on purpose, perhaps for backups. That is so if other users have none.
+pub const fn shared(mode: u32) -> u32 {
+    match mode & OTHERS {
+        0 => mode & GROUP,
+        _ => 0,
+    }
 }
 
 fn make_with(dir: &Path, mode: u32) -> io::Result<()> {

@@ -14,7 +14,7 @@ mod quota;
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLockReadGuard};
@@ -22,7 +22,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError, RwLockReadGuard};
 use self::quota::Quota;
 use crate::error::is_full;
 use crate::sum::{Sum, SumShare};
-use crate::{Error, Result};
+use crate::{Error, Result, dirs};
 
 const FILE: &str = "reserve";
 /// The minimum size: enough for a checkpoint of deletions, and a compaction that keeps little.
@@ -392,7 +392,7 @@ impl Reserve {
 fn open_file(dir: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     let options = options.read(true).write(true).create(true).truncate(false);
-    options.open(dir.join(FILE))
+    options.mode(dirs::file_mode(dir)?).open(dir.join(FILE))
 }
 
 /// Gives the file blocks from `start` on.

@@ -365,7 +365,12 @@ impl Drop for Server {
 
 fn command(port: u16, dir: &Path, options: &[String]) -> Command {
     let mut command = Command::new(program());
+    // A configuration file must come first.
+    let (file, options) = options.split_at(usize::from(
+        options.first().is_some_and(|it| !it.starts_with('-')),
+    ));
     command
+        .args(file)
         .args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--dir"])
         .arg(dir)
         .args(options);

@@ -1,5 +1,7 @@
 //! Secrets appear nowhere: not in the log at any level, and in no reply that describes the server.
 
+mod files;
+
 use tests::process::{Cluster, until};
 
 const PASSWORD: &str = "pass-word-of-the-test";

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use storage::dirs;
 use storage::ids::{FIRST_REGION, RegionId};
 
+use super::privacy;
+
 /// Holds a folder for each Region but the Root, named by its id. It exists only while there is such a Region.
 pub const REGIONS: &str = "regions";
 
@@ -62,7 +64,7 @@ pub fn remove_if_there(folder: &Path) -> io::Result<()> {
 /// Writes the file `name` in `dir`. After a power cut it has its old content, or the whole new one.
 pub fn write_durably(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let unfinished = dir.join(format!("{name}.tmp"));
-    let mut file = File::create(&unfinished)?;
+    let mut file = privacy::create_file(&unfinished)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(&unfinished, dir.join(name))?;

@@ -1,13 +1,13 @@
-//! File permissions of the data. Directories that this server creates are private to their owner. A file that it writes next to them is as
-//! readable as the directory that holds it.
+//! Keeps data and secrets from the other users of the machine. The directories and files that this server creates are private to their owner,
+//! unless the operator shares their parent with a group ([`dirs::shared`]).
 //!
 //! A directory from an older release may be world-readable. The first start after such a release makes the engines' directories private. It
 //! does the same for `dir` if that release seems to have created it and it holds nothing else. This happens only once, because an operator
 //! who opens them again does so on purpose. A `dir` that an operator created is left unchanged.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use storage::dirs;
@@ -22,10 +22,6 @@ const RESERVE: &str = "reserve";
 
 /// A directory's permissions under the usual umask, if they were never set on purpose.
 const DEFAULT_MODE: u32 = 0o755;
-
-/// A file's permissions: the owner's, plus read access for others if they can read the directory.
-const OWNER_FILE: u32 = 0o600;
-const OTHERS_READ: u32 = 0o044;
 
 /// Creates the missing directories, and makes the directories of an earlier release private.
 pub fn make_directories(settings: &Settings) -> io::Result<()> {
@@ -97,16 +93,9 @@ pub fn advice_for(failure: &str) -> Option<String> {
         .then(|| format!("The server runs as user {user}. {advice}"))
 }
 
-/// Creates or truncates a file that holds data.
+/// Creates a file that holds data, in place of any file with that name.
 pub fn create_file(path: &Path) -> io::Result<File> {
-    let dir = path.parent().unwrap_or(Path::new("."));
-    let mode = OWNER_FILE | (dirs::mode(dir)? & OTHERS_READ);
-    OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(mode)
-        .open(path)
+    dirs::create_anew(path, dirs::file_mode(&path.with_file_name("."))?)
 }
 
 #[cfg(test)]
@@ -179,11 +168,13 @@ mod tests {
     }
 
     #[test]
-    fn file_permissions_follow_their_directory() {
+    fn a_file_is_shared_only_with_the_group_of_a_directory_that_others_cannot_read() {
         let dir = tempfile::tempdir().expect("a directory");
-        for (of_dir, of_file) in [(0o700, 0o600), (0o750, 0o640)] {
+        for (of_dir, of_file) in [(0o700, 0o600), (0o750, 0o640), (0o755, 0o600)] {
             chmod(dir.path(), of_dir);
             let path = dir.path().join(format!("{of_dir:o}"));
+            fs::write(&path, "left by a crash").expect("written");
+            chmod(&path, 0o666);
             create_file(&path).expect("made");
             assert_eq!(dirs::mode(&path).expect("there"), of_file);
         }

@@ -3,8 +3,10 @@
 //! is a cache's, which it cannot while a member runs an older version.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write as _};
 use std::path::Path;
+
+use base::process::privacy;
 
 const FILE: &str = "cache";
 const TEXT: &str = "This directory holds a cache. If maxmemory-policy evicts keys, the data is cut down to maxmemory without confirmation.\n";
@@ -21,7 +23,7 @@ pub fn set(dir: &Path, is_cache: bool) -> io::Result<()> {
     }
     let path = dir.join(FILE);
     if is_cache {
-        fs::write(path, TEXT)?;
+        privacy::create_file(&path)?.write_all(TEXT.as_bytes())?;
     } else {
         fs::remove_file(path)?;
     }

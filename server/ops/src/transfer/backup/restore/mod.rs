@@ -25,7 +25,7 @@ use std::io;
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
-use base::process::folders::REGIONS;
+use base::process::folders::{REGIONS, write_durably};
 use storage::dirs;
 use tokio::sync::watch;
 
@@ -112,11 +112,9 @@ pub fn at_first_start(
         },
     );
     if restored.context("cannot restore")? {
-        fs::write(dir.join(SHARE), initial_members(settings))?;
-        File::open(dir.join(SHARE))?.sync_all()?;
+        write_durably(dir, SHARE, initial_members(settings).as_bytes())?;
     }
-    fs::write(dir.join(MARK), order(url, settings))?;
-    File::open(dir.join(MARK))?.sync_all()?;
+    write_durably(dir, MARK, order(url, settings).as_bytes())?;
     // The Root comes last, and with it the restore counts. An earlier start may have ended in between.
     if dir.join(REGIONS).exists() {
         fs::remove_dir_all(dir.join(REGIONS))?;
