@@ -1,5 +1,7 @@
 //! A blocking connection to a Redis server, for REPLICAOF, MIGRATE, joining a cluster and the playground.
 
+pub mod race;
+
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{IpAddr, TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
@@ -7,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use resp::{Frame, FrameDecoder};
 
-use super::tls::Tls;
+use super::tls::{ChannelBinding, Tls};
 
 /// How often a waiting reader checks whether it was cancelled.
 const TICK: Duration = Duration::from_millis(50);
@@ -68,12 +70,8 @@ impl<'a> Outbound<'a> {
         timeout: Duration,
         is_wanted: &'a (dyn Fn() -> bool + Sync),
     ) -> io::Result<Self> {
-        let mut socket = Err(io::Error::other("the host has no address"));
-        for address in (host, port).to_socket_addrs()? {
-            socket = socket
-                .or_else(|_| TcpStream::connect_timeout(&address, timeout.min(CONNECT_LIMIT)));
-        }
-        let socket = socket?;
+        let addresses = (host, port).to_socket_addrs()?;
+        let socket = race::connect_blocking(addresses, timeout.min(CONNECT_LIMIT))?;
         socket.set_nodelay(true)?;
         socket.set_write_timeout(Some(timeout))?;
         socket.set_read_timeout(Some(timeout.min(CONNECT_LIMIT)))?;
@@ -92,6 +90,22 @@ impl<'a> Outbound<'a> {
         };
         let input = BufReader::with_capacity(BUFFER_BYTES, timed_reader);
         Ok(Self { input, socket })
+    }
+
+    /// Continues a plain connection in TLS without certificates. The caller must authenticate the server with the returned binding.
+    pub fn start_tls(&mut self) -> io::Result<ChannelBinding> {
+        if !self.input.buffer().is_empty() {
+            // These bytes would pass for encrypted ones.
+            return Err(io::Error::other(
+                "the server has sent data before the TLS handshake",
+            ));
+        }
+        let reader = self.input.get_mut();
+        self.socket.set_read_timeout(Some(reader.timeout))?;
+        let (stream, channel_binding) = Tls::dial_anonymous(self.socket.try_clone()?)?;
+        reader.stream = Box::new(stream);
+        self.socket.set_read_timeout(Some(TICK))?;
+        Ok(channel_binding)
     }
 
     /// The address from which this process reaches the server.

@@ -7,6 +7,7 @@ use storage::ids::StoreId;
 use tempfile::TempDir;
 use transport::{StartError, Transport, TransportOptions};
 
+use super::encryption::encrypt;
 use super::nodes::{Ports, Recorder, message, pair, until};
 use super::proxy::{Proxy, Rule};
 use super::wire::FOR_RAFT;
@@ -37,12 +38,14 @@ async fn two_stores_exchange_messages_of_any_size_in_order() {
 #[tokio::test]
 async fn small_messages_stay_whole_and_in_order_when_the_socket_is_full() {
     const BURST: u64 = 900;
-    let (one, two) = pair(|_| ()).await;
-    for end in [BURST, 2 * BURST] {
-        (end - BURST..end).for_each(|number| one.send(&two, number, &[7; 15_001]));
-        until("all messages", || two.seen.raft.lock().len() as u64 == end).await;
+    for change in [|_: &mut _| (), encrypt] {
+        let (one, two) = pair(change).await;
+        for end in [BURST, 2 * BURST] {
+            (end - BURST..end).for_each(|number| one.send(&two, number, &[7; 15_001]));
+            until("all messages", || two.seen.raft.lock().len() as u64 == end).await;
+        }
+        assert_eq!(two.seen.numbers(), (0..2 * BURST).collect::<Vec<_>>());
     }
-    assert_eq!(two.seen.numbers(), (0..2 * BURST).collect::<Vec<_>>());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,7 +2,6 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::os::fd::AsFd;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -22,7 +21,7 @@ use crate::options::TransportOptions;
 use crate::outbox::SendBuffer;
 use crate::pulse::Pulse;
 use crate::round_trips::RoundTrips;
-use crate::socket::LinkSocket;
+use crate::socket::{LinkSocket, SocketWriter};
 
 /// Why an open link ended.
 #[derive(Debug, Error)]
@@ -257,12 +256,15 @@ impl Connection {
         }
     }
 
-    /// A second handle of the socket. `None` with TLS, or if the process has no descriptor left.
-    pub(crate) fn plain_socket(&self) -> Option<std::net::TcpStream> {
-        match &self.wire.socket {
-            LinkSocket::Plain(stream) => stream.as_fd().try_clone_to_owned().ok().map(Into::into),
-            LinkSocket::Tls(_) => None,
-        }
+    /// A second handle of the socket. `None` if the process has no descriptor left.
+    pub(crate) fn writer(&self) -> Option<SocketWriter> {
+        self.wire.socket.writer()
+    }
+
+    /// Continues where that handle has stopped: with what TLS holds back, and then with `unwritten`.
+    pub(crate) fn take_over(&mut self, unwritten: Bytes) {
+        self.out.put_first(unwritten);
+        self.wire.unflushed = true;
     }
 
     /// Whether two pings in a row are missing: the peer may be frozen or cut off.

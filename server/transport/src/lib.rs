@@ -65,12 +65,12 @@
 //! guess the secret.
 //!
 //! The handshake does not encrypt the traffic or protect later packets from tampering. TLS does both ([`os::tls`]), with certificates
-//! (`tls-cluster`) or without (`cluster-encryption`). Without certificates, each proof also covers the TLS connection's channel binding.
-//! A man in the middle has two TLS connections with different bindings, so the proofs that he relays are rejected.
+//! (`tls-cluster`) or without (`cluster-encryption`, the default). Without certificates, each proof also covers the TLS connection's channel
+//! binding. A man in the middle has two TLS connections with different bindings, so the proofs that he relays are rejected.
 //!
 //! The TLS handshake precedes the hello, and the acceptor detects it from the first byte. An acceptor rejects a hello on a connection with
 //! weaker encryption than it requires, and the code of the refusal names that encryption. A dialer that can provide it then reconnects.
-//! A cluster can therefore enable TLS in a rolling restart. A node never dials with weaker encryption than it requires itself.
+//! A rolling restart can therefore turn TLS on or off. A node never dials with weaker encryption than it requires itself.
 //!
 //! A handshake must finish within [`TransportOptions::handshake_timeout`]. At most [`TransportOptions::unauthenticated_connections`]
 //! handshakes may be in progress, and the oldest is closed when there are more. Each rejection logs a line that says what to check, but a
@@ -128,12 +128,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use os::link_health::LinkHealth;
+use os::tls::{LinkEncryption, TlsLink};
 use smallvec::SmallVec;
 use storage::ids::{RegionId, StoreId};
 use storage::peer_storage::LargeEntry;
 use storage::proto::command::{RaftMessage, Request, SnapshotArrival};
 use storage::snapshot::{ReceivedSnapshot, SnapshotSource, ValueSink};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
@@ -248,6 +249,8 @@ pub struct LinkStatus {
     pub address: String,
     /// Whether this node's raft link to it is up.
     pub connected: bool,
+    /// How the links to it are encrypted, while it is connected.
+    pub encryption: LinkEncryption,
     /// Whether the last dial has reached a node that has rejected it.
     pub is_rejected: bool,
     /// How often dialing it succeeded since this process started.
@@ -325,6 +328,12 @@ impl Transport {
                 "listening for other nodes on {}",
                 local_address.unwrap_or(config.listen)
             );
+            if context.tls.required_encryption() == LinkEncryption::None {
+                warn!(
+                    "cluster-encryption no: anyone who can observe the network between the nodes can read all data. Remove the \
+                     directive to encrypt it"
+                );
+            }
             context
                 .tasks
                 .spawn(listener::run(Arc::clone(&context), listener));
@@ -364,6 +373,12 @@ impl Transport {
         secrets
             .iter()
             .any(|secret| joining::verify(secret, address, proof))
+    }
+
+    /// Encrypts a connection to the client port, on which another node has sent [`joining::START_TLS`].
+    pub async fn accept_encryption(&self, stream: TcpStream) -> std::io::Result<TlsLink> {
+        let limit = self.context.options.handshake_timeout;
+        tokio::time::timeout(limit, joining::accept(&self.context, stream)).await?
     }
 
     /// This node's id.
@@ -480,6 +495,7 @@ impl Transport {
                 store: links.remote.store,
                 address: links.remote.address(),
                 connected: links.remote.connected.load(Ordering::Relaxed),
+                encryption: *links.remote.encryption.lock(),
                 is_rejected: dials.is_rejected,
                 dials_ok: dials.oks,
                 dials_failed: dials.errors,

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use os::outbound::race;
 use os::tls::{LinkEncryption, Tls};
 use parking_lot::Mutex;
 use storage::ids::StoreId;
@@ -146,8 +147,8 @@ pub(crate) struct RemoteNode {
     pub(crate) dials: Mutex<Dials>,
     /// The node has just dialed us, so dialing it is worth trying at once.
     pub(crate) appeared: Notify,
-    /// The encryption that it has asked for in a refusal.
-    wanted_encryption: Mutex<LinkEncryption>,
+    /// How the latest raft link to it is encrypted. The other links agree with that one.
+    pub(crate) encryption: Mutex<LinkEncryption>,
     /// How often it has refused one of this node's secrets. It may know another one.
     refused_secrets: AtomicUsize,
     /// The snapshots that are being sent to it.
@@ -279,8 +280,8 @@ impl RemoteNode {
 pub(crate) enum DialError {
     #[error("{0}")]
     Connect(#[from] io::Error),
-    #[error("no answer to the connection request in {0:?}")]
-    TimedOut(Duration),
+    #[error("the host name was not resolved in {0:?}")]
+    Unresolved(Duration),
     #[error("{0}")]
     Handshake(#[from] HandshakeError),
 }
@@ -307,46 +308,45 @@ pub(crate) async fn dial(
 }
 
 /// Connects to `address` and authenticates. Also returns the process that has answered, if it identifies itself.
+///
+/// If the node requires stronger encryption, this connects again. That is not remembered, because the node may restart with other settings.
 pub(crate) async fn open(
     context: &TransportContext,
     remote: &RemoteNode,
     address: &str,
     purpose: LinkPurpose,
 ) -> Result<(LinkSocket, Option<ProcessId>), DialError> {
-    let limit = context.options.connect_timeout;
-    let stream = timeout(limit, connect(address))
-        .await
-        .unwrap_or(Err(DialError::TimedOut(limit)))?;
-    let mut socket = secure(context, remote, address, stream).await?;
-    socket.set_nodelay()?;
-    let refused = &remote.refused_secrets;
-    let secret = context
-        .identity
-        .secrets
-        .to_prove(refused.load(Ordering::Relaxed));
-    let greeted = handshake::dial(
-        &mut socket,
-        &context.identity,
-        &secret,
-        remote.store,
-        purpose,
-    );
-    let greeted = timeout(context.options.handshake_timeout, greeted).await;
-    match greeted.unwrap_or(Err(HandshakeError::TimedOut)) {
-        Ok(process) => Ok((socket, process)),
-        Err(error) => {
-            if let Some(required) = error
-                .required_encryption()
-                .filter(|it| context.tls.supports(*it))
-            {
-                *remote.wanted_encryption.lock() = required;
-            }
-            if error.is_for_secret() {
-                refused.fetch_add(1, Ordering::Relaxed);
-            }
-            Err(error.into())
-        }
+    let mut encryption = context.tls.required_encryption();
+    loop {
+        let stream = connect(address, context.options.connect_timeout).await?;
+        stream.set_nodelay(true)?;
+        let mut socket = secure(context, encryption, address, stream).await?;
+        let error = match greet(context, remote, &mut socket, purpose).await {
+            Ok(process) => return Ok((socket, process)),
+            Err(error) => error,
+        };
+        let required = error.required_encryption();
+        let stronger = required.filter(|it| *it > encryption && context.tls.supports(*it));
+        encryption = stronger.ok_or(error)?;
     }
+}
+
+/// Runs the handshake with the secret whose turn it is.
+async fn greet(
+    context: &TransportContext,
+    remote: &RemoteNode,
+    socket: &mut LinkSocket,
+    purpose: LinkPurpose,
+) -> Result<Option<ProcessId>, HandshakeError> {
+    let (identity, refused) = (&context.identity, &remote.refused_secrets);
+    let secret = identity.secrets.to_prove(refused.load(Ordering::Relaxed));
+    let greeted = handshake::dial(socket, identity, &secret, remote.store, purpose);
+    let greeted = timeout(context.options.handshake_timeout, greeted).await;
+    let greeted = greeted.unwrap_or(Err(HandshakeError::TimedOut));
+    if greeted.as_ref().is_err_and(HandshakeError::is_for_secret) {
+        refused.fetch_add(1, Ordering::Relaxed);
+    }
+    greeted
 }
 
 async fn dial_at(
@@ -357,6 +357,7 @@ async fn dial_at(
 ) -> Result<Connection, DialError> {
     let (socket, process) = open(context, remote, address, purpose).await?;
     counters::connects(remote.store, purpose).increment(1);
+    let encryption = socket.encryption();
     let connection = Connection::new(
         socket,
         remote.store,
@@ -367,48 +368,36 @@ async fn dial_at(
     Ok(match purpose {
         LinkPurpose::Raft => {
             address.clone_into(&mut remote.reached_at.lock());
+            *remote.encryption.lock() = encryption;
             connection.with_pulse(Arc::clone(&remote.pulse), process)
         }
         _ => connection,
     })
 }
 
-/// Begins TLS where this node or the other one wants it.
+/// Runs the TLS handshake, if `encryption` needs one.
 async fn secure(
     context: &TransportContext,
-    remote: &RemoteNode,
+    encryption: LinkEncryption,
     address: &str,
     stream: TcpStream,
-) -> Result<LinkSocket, DialError> {
-    let tls = &context.tls;
-    let encryption = tls
-        .required_encryption()
-        .max(*remote.wanted_encryption.lock());
+) -> Result<LinkSocket, HandshakeError> {
     if encryption == LinkEncryption::None {
         return Ok(LinkSocket::Plain(stream));
     }
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let limit = context.options.handshake_timeout;
-    match timeout(limit, tls.dial_link(encryption, host, stream)).await {
-        Ok(Ok(stream)) => Ok(LinkSocket::Tls(Box::new(stream))),
-        Ok(Err(error)) => {
-            // The node may have been reconfigured or rolled back. Otherwise it asks again.
-            *remote.wanted_encryption.lock() = LinkEncryption::None;
-            Err(HandshakeError::Tls(error).into())
-        }
-        Err(_) => Err(HandshakeError::TimedOut.into()),
+    match timeout(limit, context.tls.dial_link(encryption, host, stream)).await {
+        Ok(Ok(link)) => Ok(link.into()),
+        Ok(Err(error)) => Err(HandshakeError::Tls(error)),
+        Err(_) => Err(HandshakeError::TimedOut),
     }
 }
 
-async fn connect(address: &str) -> Result<TcpStream, DialError> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
-    for address in lookup_host(address).await? {
-        match TcpStream::connect(address).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => last = error,
-        }
-    }
-    Err(last.into())
+async fn connect(address: &str, limit: Duration) -> Result<TcpStream, DialError> {
+    let found = timeout(limit, lookup_host(address)).await;
+    let addresses: Vec<_> = found.map_err(|_| DialError::Unresolved(limit))??.collect();
+    Ok(race::connect(addresses, limit).await?)
 }
 
 /// The behaviour of one kind of link, while it is up and while it is down.
@@ -491,13 +480,10 @@ pub(crate) async fn keep<D: LinkDriver>(
                 }
                 outage.begin::<D>(&remote, &error.to_string());
                 if let DialError::Handshake(error) = &error {
-                    // With TLS, or with another secret, the next attempt may succeed.
-                    let upgrades = error
-                        .required_encryption()
-                        .is_some_and(|it| context.tls.supports(it));
+                    // With another secret, the next attempt may succeed.
                     let has_another =
                         error.is_for_secret() && context.identity.secrets.are_several();
-                    if error.is_lasting() && !upgrades && !has_another {
+                    if error.is_lasting() && !has_another {
                         backoff.lengthen();
                     }
                     if error.is_expulsion() {

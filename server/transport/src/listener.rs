@@ -121,10 +121,6 @@ impl Gate {
             }
             Ok((stream, caller)) => {
                 let (peer, purpose) = (caller.store, caller.purpose);
-                // Without TCP_NODELAY messages are only late, so a failure is not fatal.
-                if let Err(error) = stream.set_nodelay() {
-                    debug!("cannot set TCP_NODELAY: {error}");
-                }
                 let mut connection =
                     Connection::new(stream, peer, AuthRole::Acceptor, purpose, &context.options);
                 self.serve_peer(&caller, &mut connection).await;
@@ -151,6 +147,10 @@ impl Gate {
         let context = &self.context;
         if context.directory.has_left() {
             return Err(HandshakeError::Left);
+        }
+        // Without TCP_NODELAY messages are only late, so a failure is not fatal.
+        if let Err(error) = stream.set_nodelay(true) {
+            debug!("cannot set TCP_NODELAY: {error}");
         }
         let limit = context.options.handshake_timeout;
         let secured = timeout(limit, secure(&context.tls, stream)).await;
@@ -248,7 +248,7 @@ async fn secure(tls: &Tls, stream: TcpStream) -> Result<LinkSocket, HandshakeErr
         return Ok(LinkSocket::Plain(stream));
     }
     match tls.accept_link(stream).await {
-        Ok(stream) => Ok(LinkSocket::Tls(Box::new(stream))),
+        Ok(link) => Ok(link.into()),
         Err(error) => Err(HandshakeError::Tls(error)),
     }
 }

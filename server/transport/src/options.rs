@@ -57,7 +57,8 @@ impl fmt::Debug for TransportConfig {
 /// Time-outs and bounds of the links. The defaults are for a local network.
 #[derive(Clone, Debug)]
 pub struct TransportOptions {
-    /// The limit for one attempt to connect. It is short, because TCP resends a lost first packet only after a second.
+    /// The limit for resolving a name, and for connecting to one of its addresses. It is short, because TCP resends a lost first
+    /// packet only after a second.
     pub connect_timeout: Duration,
     /// The limit from connecting to being authenticated, on both sides.
     pub handshake_timeout: Duration,

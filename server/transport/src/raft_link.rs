@@ -140,7 +140,7 @@ impl RaftLink {
         connection: &mut Connection,
     ) {
         if let Some(shortcut) = &mut self.queue.lock().shortcut {
-            connection.out.put_first(shortcut.close());
+            connection.take_over(shortcut.close());
         }
         if self.take(taken) {
             warn!(
@@ -173,8 +173,9 @@ impl LinkDriver for RaftLink {
     const PURPOSE: LinkPurpose = LinkPurpose::Raft;
 
     async fn drive(&self, context: &TransportContext, connection: &mut Connection) -> LinkError {
-        self.queue.lock().shortcut =
-            (connection.plain_socket()).map(|socket| Shortcut::new(socket, self.purpose));
+        self.queue.lock().shortcut = connection
+            .writer()
+            .map(|socket| Shortcut::new(socket, self.purpose));
         let _guard = ShortcutGuard(self);
         let mut taken = VecDeque::new();
         let run = async {

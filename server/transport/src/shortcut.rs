@@ -1,10 +1,7 @@
 //! Lets the store thread write a small Raft message to the socket itself, while the link has nothing else to write.
 //!
 //! That saves a thread switch on the leader and on each follower, for every entry. The write never blocks. The link's task writes any bytes
-//! that the socket did not take, and so also sees any error. A TLS link has no shortcut, because its cipher belongs to that task.
-
-use std::io::Write;
-use std::net::TcpStream;
+//! that the socket did not take, and so also sees any error.
 
 use bytes::{Buf, Bytes};
 use storage::proto::command::RaftMessage;
@@ -13,13 +10,14 @@ use crate::auth::LinkPurpose;
 use crate::counters::ByteCounters;
 use crate::frame::FrameKind;
 use crate::outbox::SendBuffer;
+use crate::socket::SocketWriter;
 
 /// More is left to the link's task, which sends it while the store thread writes the log.
 const MAX_BYTES: usize = 64 * 1024;
 
 /// A second handle of a link's socket.
 pub(crate) struct Shortcut {
-    socket: TcpStream,
+    socket: SocketWriter,
     /// Frames that wait for [`Self::write`], or the rest that it has left.
     unwritten: SendBuffer,
     bytes: ByteCounters,
@@ -27,8 +25,8 @@ pub(crate) struct Shortcut {
 }
 
 impl Shortcut {
-    /// Creates a closed shortcut. `socket` must be non-blocking.
-    pub(crate) fn new(socket: TcpStream, purpose: LinkPurpose) -> Self {
+    /// Creates a closed shortcut.
+    pub(crate) fn new(socket: SocketWriter, purpose: LinkPurpose) -> Self {
         Self {
             socket,
             unwritten: SendBuffer::default(),
@@ -64,10 +62,10 @@ impl Shortcut {
         if !self.is_open || !self.unwritten.has_remaining() {
             return true;
         }
-        let written = self.socket.write(self.unwritten.chunk()).unwrap_or(0);
+        let (written, is_flushed) = self.socket.write(self.unwritten.chunk());
         self.unwritten.advance(written);
         self.bytes.sent.increment(written as u64);
-        self.is_open = !self.unwritten.has_remaining();
+        self.is_open = is_flushed && !self.unwritten.has_remaining();
         self.is_open
     }
 }

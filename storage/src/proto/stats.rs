@@ -288,4 +288,7 @@ pub struct Report {
     /// the end of that stream, which includes the entry `applied_index`
     #[prost(uint64, tag = "31")]
     pub stream_offset: u64,
+    /// for each node that it is connected to, whether the links are encrypted
+    #[prost(btree_map = "uint64, bool", tag = "40")]
+    pub links: ::prost::alloc::collections::BTreeMap<u64, bool>,
 }

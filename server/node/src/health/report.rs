@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base::process::version::TINYKV_VERSION;
 use base::stats::hot;
+use os::tls::LinkEncryption;
 use state_machine::framing;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::Request;
@@ -245,7 +246,12 @@ fn health(shared: &Shared) -> Report {
     let slow = stats.slow_log.newest(MAX_SLOW_COMMANDS).into_iter();
     let slow: Vec<_> = slow.map(|logged| logged.command).collect();
     let indexes = shared.regions.index_status();
+    let links = shared.store.transport().map(|transport| transport.links());
+    let connected = links.iter().flatten().filter(|link| link.connected);
     Report {
+        links: connected
+            .map(|link| (link.store.get(), link.encryption != LinkEncryption::None))
+            .collect(),
         building_indexes: indexes.backfills,
         indexed_percent: indexes.percent,
         version: TINYKV_VERSION.to_owned(),

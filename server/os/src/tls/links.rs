@@ -1,13 +1,15 @@
 //! The TLS handshakes of the links between nodes.
 
-use std::io;
+use std::io::{self, Write as _};
+use std::net::TcpStream as BlockingStream;
 
 use tokio::net::TcpStream;
 use tokio_rustls::rustls::server::Acceptor;
+use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
 
 use super::anonymous::{self, ChannelBinding};
-use super::{Tls, server_name};
+use super::{BlockingTls, Tls, server_name};
 
 /// How a link is encrypted. A later variant also satisfies a node that requires an earlier one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,6 +21,17 @@ pub enum LinkEncryption {
     Secret,
     /// TLS with certificates on both sides (`tls-cluster`).
     Certificates,
+}
+
+impl LinkEncryption {
+    /// The name in INFO.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Secret => "secret",
+            Self::Certificates => "certificates",
+        }
+    }
 }
 
 /// A link whose TLS handshake is complete.
@@ -91,5 +104,17 @@ impl Tls {
         };
         let connected = TlsConnector::from(configuration.dial).connect(server_name(host), stream);
         TlsLink::new(connected.await?.into(), encryption)
+    }
+
+    /// Like [`Self::dial_link`] with [`LinkEncryption::Secret`], for a blocking socket. The other side is not authenticated yet.
+    pub(crate) fn dial_anonymous(
+        stream: BlockingStream,
+    ) -> io::Result<(BlockingTls, ChannelBinding)> {
+        let connection = ClientConnection::new(anonymous::configuration()?.dial, server_name(""));
+        let mut stream = StreamOwned::new(connection.map_err(io::Error::other)?, stream);
+        // Completes the handshake.
+        stream.flush()?;
+        let channel_binding = anonymous::channel_binding(&stream.conn)?;
+        Ok((stream, channel_binding))
     }
 }

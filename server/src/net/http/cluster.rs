@@ -40,8 +40,18 @@ pub(super) fn totals(shared: &Shared, overview: Option<&Overview>) -> Value {
 pub(super) fn member(row: &MemberRow<'_>) -> Value {
     // The history begins with the process, so a short one shows a recent start.
     let seconds = row.report.map(|it| it.history.len());
+    let linked = |is_encrypted: bool| {
+        let links = row.report.iter().flat_map(|it| &it.links);
+        Value::from_iter(
+            links
+                .filter(|(_, it)| **it == is_encrypted)
+                .map(|(node, _)| *node),
+        )
+    };
     json!({
         "node": row.node.get(),
+        "encryptedTo": linked(true),
+        "unencryptedTo": linked(false),
         "address": row.address,
         "role": row.role,
         "state": row.state,

@@ -163,8 +163,9 @@ function drawSlowLog({ slow, stages }) {
 
 // Role and lag are those of the Root. In a sharded cluster its lag says little: the state covers all Regions.
 function drawMembers({ members, sharding }) {
-  const row = ({ node, address, version, role, state, lag, clients, upSeconds }) => {
-    const notes = [version && `v${version}`, upSeconds !== null && `up ${upSeconds}\u00a0s`].filter(Boolean).join(" · ");
+  const row = ({ node, address, version, role, state, lag, clients, upSeconds, encryptedTo, unencryptedTo }) => {
+    const links = unencryptedTo.length > 0 ? `not encrypted to node ${unencryptedTo.join(", ")}` : encryptedTo.length > 0 && "links encrypted";
+    const notes = [version && `v${version}`, links, upSeconds !== null && `up ${upSeconds}\u00a0s`].filter(Boolean).join(" · ");
     const name = element("span", "", element("b", "", node), " ", address ?? "", " ", element("small", "", notes));
     return [name, role === "leader" ? element("b", "", role) : role, element("span", TONES[state] ?? "", state), ...(sharding ? [] : [lag]), clients];
   };

@@ -558,6 +558,11 @@ fn raft(facts: &InfoFacts, text: &mut Text) {
         );
         text.field(&format!("raft_peer{number}"), value);
     }
+    let connected = facts.links.iter().filter(|link| link.connected);
+    for (number, link) in connected.enumerate() {
+        let value = format!("node={},encryption={}", link.store, link.encryption.name());
+        text.field(&format!("raft_link{number}"), value);
+    }
     catching_up(facts, text);
     regions::fields(facts, text);
 }

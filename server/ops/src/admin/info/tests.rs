@@ -42,6 +42,7 @@ fn facts() -> InfoFacts {
             store: StoreId(3),
             address: String::new(),
             connected: true,
+            encryption: os::tls::LinkEncryption::Secret,
             dials_ok: 2,
             dials_failed: 5,
             last_dial_ok: Some(Duration::from_secs(7)),
@@ -206,6 +207,7 @@ fn the_default_sections() {
         field("Raft", "raft_peer1"),
         "node=2,match=7,lag=3,active=1,voter=1,snapshot=0,apply_lag_ms=0"
     );
+    assert_eq!(field("Raft", "raft_link0"), "node=3,encryption=secret");
     assert_eq!(field("Raft", "raft_lease"), "valid");
     assert_eq!(field("Raft", "raft_lease_left_ms"), "300");
     assert_eq!(

@@ -80,10 +80,7 @@ fn check_secret(call: &AdminCall, address: &[u8], proof: &[u8]) -> CommandResult
     };
     match (std::str::from_utf8(address), std::str::from_utf8(proof)) {
         (Ok(address), Ok(proof)) if transport.accepts_joining(address, proof) => Ok(()),
-        _ => Err(CommandError::reply(format!(
-            "ERR {}: the joining node must have the same cluster-secret as this cluster",
-            joining::WRONG_SECRET
-        ))),
+        _ => Err(CommandError::reply(joining::WRONG_SECRET)),
     }
 }
 
@@ -112,9 +109,7 @@ fn new_member(id: i64, address: &[u8]) -> CommandResult<StoreAddress> {
 
 async fn add(call: &AdminCall, address: StoreAddress) -> CommandResult<BytesMut> {
     if call.shared.store.transport().is_none() {
-        return Err(CommandError::reply(
-            "ERR this node has no cluster-secret, without which no other node can join: set one, and restart",
-        ));
+        return Err(CommandError::reply(joining::NO_SECRET));
     }
     users::ensure_bootstrapped(&call.shared)?;
     introduce_this_node(call).await?;
