@@ -145,7 +145,7 @@ def train(session: Session, laps: int) -> None:
             send(group.leader, loads, laps // 2)
             stop(group)
     say("3 of 4: three nodes")
-    with launcher.cluster(tinykv) as group:
+    with launcher.cluster(tinykv, directives=("--cluster-encryption", "yes")) as group:
         send_everything(group.servers[:2], laps // 6)
         stop(group)
     say("4 of 4: sharding, on one node and on three")

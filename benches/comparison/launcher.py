@@ -23,7 +23,8 @@ DIRECTIVES = ("--save", "", "--appendonly", "yes", "--appendfsync", "always", "-
 KVROCKS_DIRECTIVES = ("--rocksdb.write_options.sync", "yes", "--log-level", "warning")
 NO_LOG = ("--appendonly", "no")
 CLUSTER_ENABLED = ("--cluster-enabled", "yes")
-SECRET = ("--cluster-secret", "of-a-benchmark")
+# The other contenders do not encrypt their replication either.
+LINKS = ("--cluster-secret", "of-a-benchmark", "--cluster-encryption", "no")
 # Otherwise a primary waits five seconds for more replicas.
 SYNC_AT_ONCE = ("--repl-diskless-sync-delay", "0")
 
@@ -130,7 +131,7 @@ class Launcher:
         peers = ",".join(f"{node}@127.0.0.1:{port}@{announced}" for node, (port, announced) in nodes)
         with self._group() as group:
             for node, (port, announced) in nodes:
-                options = ["--node-id", str(node), "--cluster-peers", peers, *SECRET, *directives]
+                options = ["--node-id", str(node), "--cluster-peers", peers, *LINKS, *directives]
                 if delay_seconds is not None:
                     group.proxies.append(Proxy(announced, port + PEER_PORT_OFFSET, delay_seconds))
                     options += ["--cluster-announce-bus-port", str(announced)]
@@ -146,7 +147,7 @@ class Launcher:
 
     def grow(self, cluster: Group, directives: Sequence[str]) -> Server:
         """Adds a node like the others, and waits until it votes."""
-        node = self._add(cluster, cluster.leader.contender, ["--join", f"127.0.0.1:{cluster.leader.port}", *SECRET, *directives])
+        node = self._add(cluster, cluster.leader.contender, ["--join", f"127.0.0.1:{cluster.leader.port}", *LINKS, *directives])
         until("the new node votes", lambda: node.info("raft")["raft_role"] == "follower", pause_seconds=0.02)
         return node
 

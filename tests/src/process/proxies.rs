@@ -70,6 +70,9 @@ impl Default for Proxies {
 }
 
 impl Proxies {
+    /// What the nodes behind them need, because a proxy reads from the first frame who dials.
+    pub const OPTIONS: [&str; 2] = ["--cluster-encryption", "no"];
+
     /// Stands at `port` before the node at `place`, which listens at `target`.
     pub fn stand_before(&self, place: usize, port: u16, target: u16) {
         let door = Door {
@@ -158,6 +161,11 @@ impl Connection {
     async fn serve(self, mut dialer: TcpStream) -> io::Result<()> {
         let mut head = [0; HEAD_BYTES];
         dialer.read_exact(&mut head).await?;
+        assert_ne!(
+            head[0],
+            os::tls::FIRST_BYTE,
+            "give the nodes Proxies::OPTIONS"
+        );
         let id = head[FROM_AT..].try_into().map(u64::from_le_bytes);
         let from = self.places.borrow().get(&id.expect("eight bytes")).copied();
         // A node that joins is not known yet; nothing is done to it.

@@ -233,6 +233,7 @@ pub(crate) fn start_behind(proxies: &Proxies, options: &[&str]) -> Cluster {
     let options = [
         options,
         &["--read-leases", "yes", "--election-hold-ms", "1000"],
+        &Proxies::OPTIONS,
     ]
     .concat();
     Cluster::start_with(&options, |at, dialed_port| {

@@ -185,7 +185,11 @@ fn run(client: &mut Client, user: &str, command: &str) -> String {
 fn start_behind(proxies: &Proxies, acl_file: &Path) -> (Cluster, [u16; 3]) {
     std::fs::write(acl_file, "").expect("an ACL file");
     let sentinel_ports = [(); 3].map(|()| free_port());
-    let options = ["--aclfile", acl_file.to_str().expect("UTF-8")];
+    let options = [
+        ["--aclfile", acl_file.to_str().expect("UTF-8")],
+        Proxies::OPTIONS,
+    ]
+    .concat();
     let cluster = Cluster::start_with(&options, |at, dialed_port| {
         let bus_port = free_port();
         proxies.note_place(at as u64 + 1, at);
