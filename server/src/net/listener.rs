@@ -17,7 +17,7 @@ use base::session::{Client, ClientAddress};
 use node::client::connection::{self, ClientStream};
 use node::client::registered::Registered;
 use node::region::gather;
-use node::services::Shared;
+use node::services::{Shared, users};
 use node::store::StopMode;
 use os::logging::Recurring;
 use os::tls::Tls;
@@ -261,6 +261,7 @@ impl IoThreads {
 
     /// Accepts on all listeners until the future is dropped. Runs in any runtime.
     pub async fn accept(&self, shared: &Arc<Shared>, listeners: Listeners) -> anyhow::Result<()> {
+        users::files::until_edits_apply(shared).await;
         let _guard = HangGuard::start(shared, &self.runtimes, listeners.client_sockets()?)?;
         let mut accepting = tokio::task::JoinSet::new();
         let plain = listeners.tcp.into_iter().map(|listener| (listener, false));

@@ -189,7 +189,7 @@ def test_tls_and_users_both_ways(servers: Servers, tmp_path: Path) -> None:
     node.call("REPLICAOF 127.0.0.1", ports[0])
     node.wait_for("master_link_error", "WRONGPASS")
     assert "mistaken" not in node.log.read_text()
-    for_cutover = "+info +pubsub|numsub +client|pause +client|unpause +replicaof %R~* +select +xinfo +xpending"
+    for_cutover = "+info +acl|list +pubsub|numsub +client|pause +client|unpause +replicaof %R~* +select +xinfo +xpending"
     for old, new, port in ((source, node, ports[0]), (node, source, ports[1])):
         switching = for_cutover if old is source else ""
         old.call(f"ACL SETUSER mover on >secret +psync +replconf +ping {switching}")

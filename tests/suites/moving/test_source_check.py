@@ -1,5 +1,6 @@
 """RAFT.SOURCE CHECK on a real server. Newer commands and types are tried where REDIS_SERVER has them."""
 
+import os
 import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -70,6 +71,26 @@ def test_a_command_that_fails_on_the_source_too_is_not_an_obstacle(servers: Serv
     report = check_while(node, source, ["SET s3cret s3cret EX 0"])
     assert "warning options refused here, and probably on the source too: SET ... EX ..." in report
     assert "verdict: ready" in report
+
+
+@pytest.mark.parametrize("program", ["REDIS8", "VALKEY9"])
+def test_the_check_and_the_switch_agree_about_users(servers: Servers, program: str) -> None:
+    source, [node] = servers.redis(program=os.environ[program]), servers.tinykv(1)
+    source.call("ACL SETUSER s3cret on >s3cret ~app:* &news +@all -@dangerous -module|load +cluster|links", "(%R~* +get)")
+    source.call("ACL SETUSER both on >theirs")
+    node.call("ACL SETUSER both on >ours")
+    assert "OBSTACLE users" in check(node, source.port, 0)
+    node.call("REPLICAOF 127.0.0.1", source.port)
+    node.wait_for("master_link_status", "up")
+    with pytest.raises(redis.ResponseError, match="other passwords here: both"):
+        node.call("RAFT.SWITCH")
+    node.call("ACL SETUSER both >theirs")
+    assert "ok users" in check(node, source.port, 0)
+    node.call("RAFT.SWITCH TIMEOUT 30000")
+    app = redis.Redis(port=node.port, username="s3cret", password="s3cret")
+    assert app.set("app:key", 1) and app.get("other") is None
+    with pytest.raises(redis.exceptions.NoPermissionError):
+        app.set("other", 1)
 
 
 def test_renamed_commands(servers: Servers) -> None:

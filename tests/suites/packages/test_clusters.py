@@ -4,7 +4,7 @@ import signal
 from functools import partial
 
 from cluster import Cluster, has_voters, raft_field
-from compose import ask
+from compose import SECRET, ask
 from engine import Engine
 
 
@@ -53,7 +53,7 @@ def test_two_lost_volumes_wait_for_the_operator(engine: Engine) -> None:
         cluster.start(node)
         assert engine.wait(node) == 1
         assert "lost or replaced" in engine.log(node).read_text()
-    ask(survivor, "RAFT.RECOVER", "LOSE-WRITES")
+    ask(survivor, "RAFT.RECOVER", "LOSE-WRITES", "SECRET", SECRET)
     engine.until("it serves alone", lambda: cluster.compose.is_ready(survivor))
     for voters, node in enumerate(lost, start=2):
         cluster.start(node)
@@ -113,7 +113,7 @@ def test_a_survivor_keeps_its_data_beside_a_second_cluster(engine: Engine) -> No
     cluster.start(survivor)
     # The script restarts the server once, because another node leads.
     engine.until("it has restarted", lambda: engine.log(survivor).read_text().partition("with --join")[2].count("another cluster") > 1)
-    engine.until("it is recovered", lambda: ask(survivor, "RAFT.RECOVER", "LOSE-WRITES") == "OK")
+    engine.until("it is recovered", lambda: ask(survivor, "RAFT.RECOVER", "LOSE-WRITES", "SECRET", SECRET) == "OK")
     engine.until("it has the data", lambda: ask(survivor, "SISMEMBER", "written", "first") == 1)
     assert [engine.wait(node) for node in lost] == [1, 1]
 

@@ -24,7 +24,14 @@ fn secrets_are_shown_to_nobody() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("log");
     let log = path.display().to_string();
-    let mut cluster = Cluster::start(&["--loglevel", "debug", "--logfile", &log]);
+    let mut cluster = Cluster::start(&[
+        "--loglevel",
+        "debug",
+        "--logfile",
+        &log,
+        "--slowlog-log-slower-than",
+        "0",
+    ]);
     // One node guesses at the secret.
     cluster.nodes[2].kill();
     cluster.nodes[2].set_option("--cluster-secret", WRONG_SECRET);
@@ -32,6 +39,8 @@ fn secrets_are_shown_to_nobody() {
     let mut reported = String::new();
     for node in &cluster.nodes[..2] {
         let mut client = node.client();
+        // The first round has set it on all nodes.
+        client.text(&["AUTH", NEW_PASSWORD]);
         assert_eq!(
             client.text(&["CONFIG", "SET", "requirepass", PASSWORD]),
             "OK"
@@ -64,6 +73,7 @@ fn secrets_are_shown_to_nobody() {
             "no-such-directive",
             "1",
         ]);
+        reported += &other.text(&["RAFT.RECOVER", "LOSE-WRITES", "SECRET", WRONG_SECRET]);
         let mut late = node.client();
         assert_eq!(late.text(&["AUTH", NEW_PASSWORD]), "OK");
         for ask in [

@@ -96,7 +96,10 @@ fn usual_replies() -> Vec<(&'static str, Vec<u8>)> {
             line("-ERR wrong number of arguments for 'sync' command"),
         ),
         ("ACL DRYRUN", line("+OK")),
-        ("ACL USERS", words("default")),
+        (
+            "ACL LIST",
+            array([bulk("user default on nopass ~* &* +@all")]),
+        ),
         (
             "CLIENT PAUSE never",
             line("-ERR timeout is not an integer or out of range"),
@@ -285,7 +288,10 @@ fn unsupported_data_is_an_obstacle() {
         ("FUNCTION DUMP", bulk(libraries)),
         ("PUBSUB NUMSUB", array([bulk("channel"), line(":3")])),
         ("CONFIG GET", words("name xE")),
-        ("ACL USERS", words("default s3cret")),
+        (
+            "ACL LIST",
+            array(["user default on >s3cret", "user s3cret on role=s3cret"].map(bulk)),
+        ),
     ]);
     let (server, _dir) = start(&[]);
     server.client().text(&["SET", "own", "1"]);
@@ -303,7 +309,8 @@ fn unsupported_data_is_an_obstacle() {
             "warning size: of free disk",
             "warning backlog: 1.00M",
             "warning events: xE",
-            "warning users: 1",
+            "OBSTACLE users: do not work here: 1, including default",
+            "OBSTACLE users: cannot be copied",
             "unchecked options: SAMPLE 0",
         ],
     );

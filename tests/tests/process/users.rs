@@ -1,5 +1,7 @@
 //! Users through three nodes: a change holds everywhere when it is acknowledged, and lasts.
 
+mod taken_away;
+
 use std::io::Read;
 
 use tests::process::{Client, Cluster, Server, until};
@@ -240,7 +242,7 @@ fn a_node_joins_a_cluster_whose_default_user_is_off() {
 }
 
 #[test]
-fn configured_users_apply_once_and_replicated_users_persist() {
+fn an_unchanged_aclfile_leaves_the_replicated_users_alone() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("users.acl");
     std::fs::write(

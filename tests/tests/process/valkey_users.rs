@@ -116,7 +116,15 @@ fn a_transaction_is_checked_in_the_databases_that_it_selects() {
 fn a_rule_that_is_not_understood_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("users.acl");
-    for rule in ["db=", "db=1,", "db=-1", "somedbs", "+@nosuch"] {
+    for rule in [
+        "db=",
+        "db=1,",
+        "db=-1",
+        "somedbs",
+        "+@nosuch",
+        "-flushal",
+        "-@dangerus",
+    ] {
         std::fs::write(&file, format!("user shop on nopass ~* +@all {rule}\n")).expect("written");
         let reported = Server::refused(dir.path(), &["--aclfile", file.to_str().expect("UTF-8")]);
         assert!(reported.contains("users.acl:1"), "{rule}: {reported}");
@@ -124,14 +132,14 @@ fn a_rule_that_is_not_understood_is_refused() {
 }
 
 #[test]
-fn rules_that_forbid_unknown_commands_are_kept() {
+fn rules_that_forbid_commands_of_other_servers_are_kept() {
     const RULES: &str = "+@all -tfcall -@graph -ft.debug|set -get";
     let dir = tempfile::tempdir().expect("a directory");
-    let [file, log] = ["users.acl", "log"].map(|name| dir.path().join(name).display().to_string());
+    let file = dir.path().join("users.acl").display().to_string();
     std::fs::write(&file, format!("user shop on nopass ~* {RULES}\n")).expect("written");
-    let mut cluster = Cluster::start(&["--aclfile", &file, "--logfile", &log]);
+    let mut cluster = Cluster::start(&["--aclfile", &file]);
     until("the change is made", || {
-        (say(&mut cluster.nodes[0].client(), "ACL SETUSER shop -flushal") == "OK").then_some(())
+        (say(&mut cluster.nodes[0].client(), "ACL SETUSER shop -zmove") == "OK").then_some(())
     });
     let node = &mut cluster.nodes[1];
     node.kill();
@@ -139,7 +147,7 @@ fn rules_that_forbid_unknown_commands_are_kept() {
     node.wait_until_it_answers();
     until("the node has the stored rules", || {
         let users = node.client().lines(&["ACL", "LIST"]).concat();
-        users.ends_with(&format!("{RULES} -flushal")).then_some(())
+        users.ends_with(&format!("{RULES} -zmove")).then_some(())
     });
     expect(&mut node.client(), "ACL DRYRUN shop SET k 1", "OK");
     expect(
@@ -147,8 +155,4 @@ fn rules_that_forbid_unknown_commands_are_kept() {
         "ACL DRYRUN shop GET k",
         "no permissions",
     );
-    let log = std::fs::read_to_string(log).expect("a log");
-    for names in ["tfcall, @graph, ft.debug|set.", "ft.debug|set, flushal."] {
-        assert!(log.contains(names), "{log}");
-    }
 }

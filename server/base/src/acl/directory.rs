@@ -16,6 +16,7 @@ use storage::level::{EXACT_PERMISSIONS, Level, NEWEST, SAFEGUARDS};
 use tokio::sync::watch;
 
 use super::log::AclLog;
+use super::names::exists_anywhere;
 use super::profile::Profile;
 use super::selector::Selector;
 use super::user::User;
@@ -42,7 +43,6 @@ pub struct CommandDirectory {
 impl CommandDirectory {
     /// The `configured` users apply until there are replicated ones.
     pub fn new(configured: Users, commands: impl IntoIterator<Item = Profile>) -> Self {
-        warn_of_unknown_names(&Users::default(), configured.iter());
         let named = |command: Profile| (command.spec.name, command);
         let commands: BTreeMap<_, _> = commands.into_iter().map(named).collect();
         Self {
@@ -152,11 +152,12 @@ impl CommandDirectory {
     }
 }
 
-/// Logs the unknown names in each changed user's rules, because a mistyped name leaves a command allowed.
+/// Logs the names in each changed user's rules that no server has. Stored rules may have them, and a typo leaves a command allowed.
 fn warn_of_unknown_names<'u>(before: &Users, after: impl Iterator<Item = &'u Arc<User>>) {
     for user in after {
         let selectors = user.selectors();
-        let names: Vec<_> = selectors.iter().flat_map(Selector::unknown_names).collect();
+        let names = selectors.iter().flat_map(Selector::unknown_names);
+        let names: Vec<_> = names.filter(|name| !exists_anywhere(name)).collect();
         if !names.is_empty()
             && before
                 .get(user.name())

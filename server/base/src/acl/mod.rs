@@ -10,15 +10,21 @@
 //! | [`databases`] | the databases that a request names, and what limits them |
 //! | `user` | passwords and selectors; their rules |
 //! | `users` | all users; as lines of a file, and as they are replicated |
+//! | `names` | the commands of other servers, which are no typos |
+//! | `definitions` | what an edit of a node's files does to the users |
+//! | `migration` | the users of a server that this cluster replaces |
 //! | `orders` | how a locked-out operator regains access |
 //! | `directory` | the users that this node knows now |
 //! | `error` | wrong rules, and refused commands |
 //! | `log` | the refusals that ACL LOG shows |
 
 pub mod databases;
+mod definitions;
 mod directory;
 mod error;
 mod log;
+mod migration;
+mod names;
 mod orders;
 mod profile;
 mod selector;
@@ -28,9 +34,12 @@ mod tests;
 mod user;
 mod users;
 
+pub use definitions::{Definitions, Difference};
 pub use directory::CommandDirectory;
 pub use error::{Denial, RuleError};
 pub use log::{AclLog, AclRefusal, CommandContext, DenialReason};
+pub use migration::{Outlook, SourceUser};
+pub use names::exists_anywhere;
 pub use orders::{AclReplace, StartupOrder};
 pub use profile::Profile;
 pub use selector::{ChannelsDefault, Selector};

@@ -10,11 +10,11 @@ use bytes::Bytes;
 use storage::ids::StoreId;
 
 use super::selector::ChannelsDefault;
-use super::user::User;
+use super::user::{PasswordHash, User};
 use super::users::{DEFAULT_USER, Users};
 
 /// A mark is stored as a disabled user whose name has this prefix. So members of older versions can read it, and keep it.
-const MARK: &str = "\u{1f}done:";
+pub(super) const MARK: &str = "\u{1f}done:";
 
 /// The values of `acl-replace`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,6 +137,8 @@ impl Users {
                     may_open: may,
                 } => {
                     users.replace_all(configured);
+                    let own = PasswordHash::of_requirepass(requirepass);
+                    users.share_requirepass(own.as_ref(), false);
                     may_open = *may;
                 }
                 StartupOrder::ResetPassword { user, password } => {
@@ -144,7 +146,8 @@ impl Users {
                 }
             }
         }
-        if may_open || !opens(self.default_user(), users.default_user()) {
+        let before = self.with_requirepass(self.default_user(), "");
+        if may_open || !opens(&before, &users.with_requirepass(users.default_user(), "")) {
             return Ok(users);
         }
         if requirepass.is_empty() {

@@ -103,6 +103,12 @@ fn a_wrong_rule_changes_nothing() {
         "on +nosuch",
         "on +@nosuch",
         "-select|0",
+        "-flushal",
+        "-@dangerus",
+        "(+@all -flushal)",
+        "-cluster|rest",
+        "+slowlog|nosuch",
+        "-jsn.set",
         "+config|nosuch",
         "-config|nosuch",
         "-flushall,-flushdb",
@@ -121,9 +127,23 @@ fn a_wrong_rule_changes_nothing() {
 }
 
 #[test]
+fn commands_of_other_servers_and_stored_typos_are_accepted() {
+    let mut users = Users::default();
+    let rules =
+        "-ZMOVE -@pathhash -graph.query -module|load +cluster|reset -failover +select|0 (-tfcall)";
+    set(&mut users, b"u", rules).expect("real names");
+    let stored = keyspace::dataset::StoredUsers {
+        version: 1,
+        table: "1 u on +@all -flushal -@dangerus -cluster|rest".into(),
+    };
+    let mut users = Users::decode(&stored).expect("it loads");
+    set(&mut users, b"u", "-flushall").expect("it can be corrected");
+}
+
+#[test]
 fn requirepass_applies_until_the_default_user_has_passwords() {
     let accepts = |users: &Users, requirepass: &str, password: &[u8]| {
-        let user = users.default_user().with_requirepass(requirepass);
+        let user = users.with_requirepass(users.default_user(), requirepass);
         user.accepts(Some(&PasswordHash::of(password)))
     };
     let mut users = Users::default();

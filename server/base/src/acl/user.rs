@@ -9,6 +9,7 @@ use storage::ids::DbIndex;
 use subtle::{Choice, ConstantTimeEq};
 
 use super::error::{Denial, Mistake, RuleError};
+use super::names;
 use super::profile::Profile;
 use super::selector::{ChannelsDefault, Selector, has_spaces, join, words};
 
@@ -22,7 +23,12 @@ impl PasswordHash {
         Self(hex::encode(Sha256::digest(password)).into_bytes().into())
     }
 
-    fn parse(digits: &[u8]) -> Result<Self, Mistake> {
+    /// `None` for an empty `requirepass`, which means no password.
+    pub(super) fn of_requirepass(requirepass: &str) -> Option<Self> {
+        (!requirepass.is_empty()).then(|| Self::of(requirepass.as_bytes()))
+    }
+
+    pub(super) fn parse(digits: &[u8]) -> Result<Self, Mistake> {
         let is_hash = digits.len() == 2 * Sha256::output_size()
             && digits
                 .iter()
@@ -40,6 +46,15 @@ impl fmt::Debug for PasswordHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("(redacted)")
     }
+}
+
+/// Where rules come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// From an operator, whose typos are errors.
+    Given,
+    /// From a server that has accepted them. They may deny any name.
+    Stored,
 }
 
 /// A user.
@@ -89,6 +104,7 @@ impl User {
         mut self,
         rules: &[&[u8]],
         channels: ChannelsDefault,
+        origin: Origin,
     ) -> Result<Self, RuleError> {
         if self.name.is_empty() || has_spaces(&self.name) {
             return Err(RuleError::BadName);
@@ -107,6 +123,10 @@ impl User {
                 );
             }
             self.apply(&rule, channels)
+                .and_then(|()| match origin {
+                    Origin::Given => check_names(&rule),
+                    Origin::Stored => Ok(()),
+                })
                 .map_err(|mistake| RuleError::Rule(text(&rule), mistake, position))?;
         }
         self.is_unrestricted = self.selectors.contains(&Selector::unrestricted());
@@ -152,6 +172,35 @@ impl User {
             .ok_or(Mistake::NoSuchPassword)?
             .retain(|known| known != hash);
         Ok(())
+    }
+
+    /// Whether both have the same passwords, flags and permissions.
+    pub(super) fn has_rules_of(&self, other: &Self) -> bool {
+        self.is_enabled == other.is_enabled
+            && self.passwords == other.passwords
+            && self.skips_sanitizing == other.skips_sanitizing
+            && self.selectors == other.selectors
+    }
+
+    /// This user, with the parts that differ between `before` and `now` taken from `now`.
+    pub(super) fn with_edit(&self, before: &Self, now: &Self) -> Self {
+        let newer = |is_edited| if is_edited { now } else { self };
+        let permitted = newer(before.selectors != now.selectors);
+        Self {
+            name: self.name.clone(),
+            created: self.created,
+            is_enabled: newer(before.is_enabled != now.is_enabled).is_enabled,
+            passwords: newer(before.passwords != now.passwords).passwords.clone(),
+            skips_sanitizing: newer(before.skips_sanitizing != now.skips_sanitizing)
+                .skips_sanitizing,
+            selectors: permitted.selectors.clone(),
+            is_unrestricted: permitted.is_unrestricted,
+        }
+    }
+
+    /// Accepts the logins that `other` accepts, and no others.
+    pub(super) fn take_login_of(&mut self, other: &Self) {
+        (self.is_enabled, self.passwords) = (other.is_enabled, other.passwords.clone());
     }
 
     /// The name.
@@ -310,6 +359,16 @@ impl User {
             ..Self::new(first.next()?, ChannelsDefault::None)
         };
         let rules: Vec<_> = first.chain(fields).collect();
-        user.with_rules(&rules, ChannelsDefault::None).ok()
+        user.with_rules(&rules, ChannelsDefault::None, Origin::Stored)
+            .ok()
     }
+}
+
+/// Rejects a rule or a selector that names a command or a category that no server has.
+fn check_names(rule: &[u8]) -> Result<(), Mistake> {
+    let is_mistyped = match rule {
+        [b'(', rules @ .., b')'] => words(rules).any(names::is_mistyped),
+        _ => names::is_mistyped(rule),
+    };
+    (!is_mistyped).then_some(()).ok_or(Mistake::UnknownName)
 }

@@ -1,6 +1,7 @@
 //! All users at one version.
 //!
-//! `requirepass` belongs to one node and is not replicated. It is the password of `default` for as long as that user has `nopass`.
+//! `requirepass` is the password of `default` for as long as that user has `nopass`. Each node uses its own, until one of them changes it.
+//! From then on the users carry its hash.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -11,10 +12,11 @@ use commands::error::{CommandError, CommandResult};
 use keyspace::dataset::StoredUsers;
 use keyspace::shared_map::SharedMap;
 
+use super::definitions::Marks;
 use super::error::RuleError;
 use super::orders::CompletedOrders;
 use super::selector::{ChannelsDefault, words};
-use super::user::{PasswordHash, User};
+use super::user::{Origin, PasswordHash, User};
 
 /// The user of a connection that has not sent AUTH. It always exists.
 pub const DEFAULT_USER: &[u8] = b"default";
@@ -31,6 +33,7 @@ pub struct Users {
     by_name: SharedMap<Bytes, Arc<User>>,
     rule_bytes: usize,
     pub(super) done: CompletedOrders,
+    pub(super) marks: Arc<Marks>,
 }
 
 impl Default for Users {
@@ -46,14 +49,15 @@ impl Users {
             by_name: SharedMap::default(),
             rule_bytes: 0,
             done: CompletedOrders::default(),
+            marks: Arc::default(),
         };
         all.insert(User::unrestricted(DEFAULT_USER));
         users.into_iter().for_each(|user| all.insert(user));
         all
     }
 
-    fn insert(&mut self, user: User) {
-        if !self.done.take_in(user.name()) {
+    pub(super) fn insert(&mut self, user: User) {
+        if !self.marks.take_in(user.name()) && !self.done.take_in(user.name()) {
             self.rule_bytes += user.rule_bytes();
             let replaced = self.by_name.insert(user.name().clone(), Arc::new(user));
             self.rule_bytes -= replaced.map_or(0, |it| it.rule_bytes());
@@ -70,7 +74,7 @@ impl Users {
             let (&name, rules) = words.split_first().unwrap_or((&(b"" as &[u8]), &[]));
             let rules = with_whole_selectors(rules);
             let rules: Vec<&[u8]> = rules.iter().map(Vec::as_slice).collect();
-            match User::new(name, channels).with_rules(&rules, channels) {
+            match User::new(name, channels).with_rules(&rules, channels, Origin::Given) {
                 Ok(user) if users.contains_key(name) => {
                     mistakes.push((label, RuleError::Duplicate(user.display_name().into())))
                 }
@@ -140,7 +144,7 @@ impl Users {
     /// The replicated form of the changes since `before`, for nodes that have [`storage::level::BOUNDED_CATALOG`]. It has all users if
     /// those of `before` are not replicated, or if a mark has changed.
     pub fn encode_since(&self, before: &Self) -> StoredUsers {
-        if before.version == 0 || self.done != before.done {
+        if before.version == 0 || self.done != before.done || self.marks != before.marks {
             return self.encode();
         }
         let changes = self.by_name.changes_since(&before.by_name);
@@ -172,6 +176,7 @@ impl Users {
             .iter()
             .map(|user| user.encode())
             .chain(self.done.encode())
+            .chain(self.marks.encode())
             .collect();
         StoredUsers {
             version: self.version,
@@ -225,7 +230,21 @@ impl Users {
 
     /// Whether clients are served without AUTH.
     pub fn is_open(&self, requirepass: &str) -> bool {
-        requirepass.is_empty() && self.default_user().accepts(None)
+        self.with_requirepass(self.default_user(), requirepass)
+            .accepts(None)
+    }
+
+    /// A user as a node with this `requirepass` sees it.
+    pub fn with_requirepass<'u>(&self, user: &'u User, requirepass: &str) -> Cow<'u, User> {
+        let mut user = Cow::Borrowed(user);
+        let own = || PasswordHash::of_requirepass(requirepass);
+        if user.name() == DEFAULT_USER
+            && user.passwords.is_none()
+            && let Some(hash) = self.marks.requirepass.clone().unwrap_or_else(own)
+        {
+            user.to_mut().passwords = Some(vec![hash]);
+        }
+        user
     }
 
     /// ACL SETUSER.
@@ -244,12 +263,12 @@ impl Users {
             .any(|rule| matches!(rule.first(), Some(b'>' | b'<' | b'#' | b'!')));
         let user = match self.get(name) {
             Some(user) if adds_or_removes_password => {
-                user.with_requirepass(requirepass).into_owned()
+                self.with_requirepass(user, requirepass).into_owned()
             }
             Some(user) => User::clone(user),
             None => self.stamped(User::new(name, channels)),
         };
-        self.insert(user.with_rules(rules, channels)?);
+        self.insert(user.with_rules(rules, channels, Origin::Given)?);
         Ok(())
     }
 
@@ -272,7 +291,7 @@ impl Users {
     }
 
     /// Gives a user the identity of the existing user of that name, or else a new identity.
-    fn stamped(&self, mut user: User) -> User {
+    pub(super) fn stamped(&self, mut user: User) -> User {
         user.created = self
             .get(user.name())
             .map_or(self.version + 1, |known| known.created);
@@ -282,7 +301,7 @@ impl Users {
 
 /// Joins the words of each selector that ends with a rule about commands, as ACL SAVE writes it. Otherwise a pattern that ends with a
 /// parenthesis would end the selector.
-fn with_whole_selectors(mut words: &[&[u8]]) -> Vec<Vec<u8>> {
+pub(super) fn with_whole_selectors(mut words: &[&[u8]]) -> Vec<Vec<u8>> {
     let mut rules = Vec::new();
     while let Some((first, rest)) = words.split_first() {
         let inside = rest
@@ -301,15 +320,4 @@ fn with_whole_selectors(mut words: &[&[u8]]) -> Vec<Vec<u8>> {
 
 fn corrupt(stored: &StoredUsers) -> storage::Error {
     storage::Error::corrupt("users", format!("version {}", stored.version))
-}
-
-impl User {
-    /// The user as a node with this `requirepass` sees it.
-    pub fn with_requirepass(&self, requirepass: &str) -> Cow<'_, Self> {
-        let mut user = Cow::Borrowed(self);
-        if self.name() == DEFAULT_USER && self.passwords.is_none() && !requirepass.is_empty() {
-            user.to_mut().passwords = Some(vec![PasswordHash::of(requirepass.as_bytes())]);
-        }
-        user
-    }
 }

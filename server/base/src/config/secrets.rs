@@ -11,6 +11,7 @@ pub fn redacted<'a>(name: &str, args: &[&'a [u8]]) -> impl Iterator<Item = &'a [
         "hello" => is(at - 1, "auth") || is(at - 2, "auth"),
         "migrate" => is(at - 1, "auth") || is(at - 1, "auth2") || is(at - 2, "auth2"),
         "acl|setuser" | "acl|getuser" | "acl|deluser" | "acl|dryrun" => true,
+        "raft.recover" => !args[1].eq_ignore_ascii_case(b"region") || is(at - 1, "secret"),
         "config|set" => is_secret_directive(args[at - 1]),
         "raft.cluster" => args[1].eq_ignore_ascii_case(b"set") && is_secret_directive(args[at - 1]),
         _ => false,

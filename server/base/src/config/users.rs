@@ -1,4 +1,4 @@
-//! The directives about users, and the `user` lines or the `aclfile` that give a cluster its first users.
+//! The directives about users, and the `user` lines or the `aclfile` that define users.
 
 use super::directives::Directive;
 use super::fields::{LONG_MAX, choice_of, int_of, text_of};
@@ -24,9 +24,9 @@ pub(super) const ROWS: &[Directive] = &[
         "aclfile",
         "\"\"",
         text_of!(aclfile, "a path"),
-        "The ACL file that `ACL LOAD` reads and `ACL SAVE` writes. Each line has the form `user NAME RULE ...`. A cluster that has never \
-         had users takes its initial users from this file, or from `user` lines in the configuration. From then on, users are replicated \
-         between the nodes, and a restart does not change them. See docs/security.md#users.",
+        "The ACL file that `ACL LOAD` reads and `ACL SAVE` writes. Each line has the form `user NAME RULE ...`. At startup, a node \
+         applies what was edited in this file, or in its `user` lines, since its last start. The change applies to all nodes. \
+         See docs/security.md#users.",
     ),
     Directive::new(
         "acl-replace",

@@ -53,7 +53,8 @@ impl Session {
     ) -> bool {
         let password = password.map(PasswordHash::of);
         let user = users.get(name).filter(|user| {
-            user.with_requirepass(requirepass)
+            users
+                .with_requirepass(user, requirepass)
                 .accepts(password.as_ref())
         });
         if let Some(user) = user {
@@ -76,7 +77,8 @@ impl Session {
         let user = users.successor(&self.login.user);
         self.closing |= user.is_none();
         match user.filter(|user| {
-            password.is_none_or(|password| user.with_requirepass(requirepass).accepts(password))
+            password
+                .is_none_or(|password| users.with_requirepass(user, requirepass).accepts(password))
         }) {
             Some(user) => {
                 self.closing |= !self.may_listen(directory, user);

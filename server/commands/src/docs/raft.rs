@@ -89,7 +89,7 @@ pub(super) static DOCS: &[Doc] = &[
             Argument::token("text", "TEXT"),
         ],
     )
-    .optional()]),
+    .optional(), Argument::string("secret").after("SECRET").optional()]),
     Doc::new(
         "raft.shard",
         "7.2.0",
@@ -154,6 +154,7 @@ pub(super) static DOCS: &[Doc] = &[
             .optional(),
         Argument::token("writers-stopped", "WRITERS-STOPPED").optional(),
         Argument::token("skip-indexes", "SKIP-INDEXES").optional(),
+        Argument::token("skip-users", "SKIP-USERS").optional(),
     ]),
     Doc::new(
         "raft.transfer_leader",

@@ -34,6 +34,8 @@ pub struct AdminCall {
     pub client_id: u64,
     /// The name of its user.
     pub user: Bytes,
+    /// That user, with the permissions that have allowed this call.
+    pub login: Arc<base::acl::User>,
     /// Its selected database.
     pub db: DbIndex,
     /// Whether the client is on this machine: loopback or Unix socket.
@@ -52,6 +54,7 @@ impl AdminCall {
             protocol: session.protocol,
             client_id: client.id,
             user: session.login.user.name().clone(),
+            login: Arc::clone(&session.login.user),
             db: session.db,
             is_local: client.address.is_local,
             is_tls: client.address.is_tls,

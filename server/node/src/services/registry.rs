@@ -132,10 +132,16 @@ pub struct Registry {
     renames: Renames,
 }
 
-/// The error of a rename: another command has the new name.
+/// Why a command cannot be renamed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a command with this name already exists")]
-pub struct NameTaken;
+pub enum RenameError {
+    /// Another command has the new name.
+    #[error("a command with this name already exists")]
+    NameTaken,
+    /// The name is a typo, which would leave the command enabled.
+    #[error("No such command in rename-command")]
+    NoSuchCommand,
+}
 
 impl Registry {
     /// Registers all data and transaction commands, and the rows of these tables. Such a row may be a subcommand of another kind of
@@ -229,15 +235,20 @@ impl Registry {
         }
     }
 
-    /// Renames a command. An empty name disables it. An unknown command only causes a warning.
-    pub fn rename(&mut self, command: &str, name: &str) -> Result<(), NameTaken> {
+    /// Renames a command. An empty name disables it. A command that only Redis or Valkey has is ignored.
+    pub fn rename(&mut self, command: &str, name: &str) -> Result<(), RenameError> {
         let Some(id) = self.by_name(command.as_bytes()).map(|entry| entry.id) else {
-            tracing::warn!("rename-command {command}: there is no such command");
+            if command.contains(['|', '@'])
+                || !base::acl::exists_anywhere(&command.to_ascii_lowercase())
+            {
+                return Err(RenameError::NoSuchCommand);
+            }
+            tracing::warn!("rename-command {command}: there is no such command here");
             return Ok(());
         };
         let is_same = command.eq_ignore_ascii_case(name);
         if !name.is_empty() && !is_same && self.by_name(name.as_bytes()).is_some() {
-            return Err(NameTaken);
+            return Err(RenameError::NameTaken);
         }
         self.renamed.retain(|(renamed, _)| *renamed != id);
         self.renamed
@@ -383,8 +394,17 @@ mod tests {
         );
         registry.rename("FLUSHALL", "").expect("hidden");
         registry.rename("Echo", "shout-7f3a").expect("renamed");
-        registry.rename("nosuch", "").expect("nothing to do");
-        assert_eq!(registry.rename("get", "SET"), Err(super::NameTaken));
+        registry.rename("ZMOVE", "").expect("nothing to do");
+        for typo in ["FLUSHAL", "config|set", "@admin"] {
+            assert_eq!(
+                registry.rename(typo, ""),
+                Err(super::RenameError::NoSuchCommand)
+            );
+        }
+        assert_eq!(
+            registry.rename("get", "SET"),
+            Err(super::RenameError::NameTaken)
+        );
         assert!(registry.by_name(b"flushall").is_none() && registry.by_name(b"ECHO").is_none());
         assert_eq!(registry.by_name(b"Shout-7F3A").map(|entry| entry.id), echo);
         assert!(registry.by_name(b"get").is_some());

@@ -32,16 +32,28 @@ pub static COMMANDS: &[AdminCommand] = &[row("acl", -2, |call| subcommand_now(ca
         row("acl|deluser", -3, |call| Box::pin(deluser(call))).flags(OPERATORS),
         row("acl|dryrun", -4, |call| subcommand_now(call, dryrun)).flags(OPERATORS),
         row("acl|genpass", -2, |call| subcommand_now(call, genpass)).flags(ANYBODY),
-        row("acl|getuser", 3, |call| subcommand_now(call, getuser)).flags(OPERATORS),
+        row("acl|getuser", 3, |call| {
+            Box::pin(with_hashes(call, getuser))
+        })
+        .flags(OPERATORS),
         row("acl|help", 2, |call| subcommand_now(call, help)).flags(ANY_TIME),
-        row("acl|list", 2, |call| subcommand_now(call, list)).flags(OPERATORS),
+        row("acl|list", 2, |call| Box::pin(with_hashes(call, list))).flags(OPERATORS),
         row("acl|load", 2, |call| Box::pin(load(call))).flags(OPERATORS),
         row("acl|log", -2, |call| subcommand_now(call, log)).flags(OPERATORS),
-        row("acl|save", 2, |call| subcommand_now(call, save)).flags(OPERATORS),
+        row("acl|save", 2, |call| Box::pin(save(call))).flags(OPERATORS),
         row("acl|setuser", -3, |call| Box::pin(setuser(call))).flags(OPERATORS),
         row("acl|users", 2, |call| subcommand_now(call, names)).flags(OPERATORS),
         row("acl|whoami", 2, |call| subcommand_now(call, whoami)).flags(ANYBODY),
     ])];
+
+/// Runs a subcommand that shows the hashes of passwords.
+async fn with_hashes(
+    call: AdminCall,
+    subcommand: fn(&AdminCall, &mut Args<'_>, &mut Writer<'_>) -> CommandResult,
+) -> CommandResult<BytesMut> {
+    users::confirm_caller(&call).await?;
+    subcommand_now(call, subcommand).await
+}
 
 /// ACL CAT [category]
 fn cat(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
@@ -134,7 +146,7 @@ fn getuser(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comma
         out.null();
         return Ok(());
     };
-    let user = user.with_requirepass(call.shared.store.config.load().requirepass.expose());
+    let user = users.with_requirepass(user, call.shared.store.config.load().requirepass.expose());
     let (flags, selectors) = (user.flags(), user.selectors());
     let passwords = user.passwords().unwrap_or_default();
     out.map_of(|map| {
@@ -214,7 +226,7 @@ fn list(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResu
     write_all(
         users
             .iter()
-            .map(|user| user.with_requirepass(requirepass).describe()),
+            .map(|user| users.with_requirepass(user, requirepass).describe()),
         out,
     );
     Ok(())
@@ -229,11 +241,7 @@ async fn load(call: AdminCall) -> CommandResult<BytesMut> {
             "ERR {mistakes}. WARNING: ACL errors detected, no change to the previously active ACL rules was performed"
         ))
     })?;
-    let replace = |users: &mut Users| {
-        users.replace_all(&loaded);
-        Ok(())
-    };
-    users::change(&call.shared, replace).await?;
+    users::files::load(&call.shared, loaded).await?;
     tracing::info!("ACL LOAD by client {}", call.client_id);
     answer::ok(&call)
 }
@@ -253,19 +261,21 @@ fn log(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRe
 }
 
 /// ACL SAVE
-fn save(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    let (file, users) = (aclfile(&call.shared)?, call.shared.store.users.newest());
-    let text: Vec<u8> = users
-        .iter()
-        .flat_map(|user| user.describe().into_iter().chain(*b"\n"))
-        .collect();
-    config::replace_file(Path::new(&file), &text).map_err(|error| {
-        CommandError::reply(format!(
-            "ERR There was an error trying to save the ACLs to {file}: {error}"
-        ))
-    })?;
-    out.ok();
-    Ok(())
+async fn save(call: AdminCall) -> CommandResult<BytesMut> {
+    let file = aclfile(&call.shared)?;
+    let write = |users: &Users| {
+        let text: Vec<u8> = users
+            .iter()
+            .flat_map(|user| user.describe().into_iter().chain(*b"\n"))
+            .collect();
+        config::replace_file(Path::new(&file), &text).map_err(|error| {
+            CommandError::reply(format!(
+                "ERR There was an error trying to save the ACLs to {file}: {error}"
+            ))
+        })
+    };
+    users::files::save(&call.shared, write).await?;
+    answer::ok(&call)
 }
 
 /// ACL SETUSER username [rule ...]
@@ -294,23 +304,9 @@ async fn set(shared: &Shared, name: &[u8], rules: &[&[u8]]) -> CommandResult {
     users::change(shared, edit).await
 }
 
-/// Replaces the replicated passwords of `default`, if it has any, by this node's `requirepass`.
+/// Makes this node's `requirepass` the password of `default`, on all nodes.
 pub(super) async fn follow_requirepass(shared: &Shared) -> CommandResult {
-    if shared
-        .store
-        .users
-        .newest()
-        .default_user()
-        .passwords()
-        .is_none()
-    {
-        return Ok(());
-    }
-    let rule = match shared.store.config.load().requirepass.expose() {
-        "" => "nopass".to_owned(),
-        password => format!(">{password}"),
-    };
-    set(shared, DEFAULT_USER, &[b"resetpass", rule.as_bytes()]).await
+    users::files::follow_requirepass(shared).await
 }
 
 /// ACL USERS

@@ -227,9 +227,9 @@ fn parse_address(host: &[u8], port: &[u8]) -> CommandResult<Address> {
     })
 }
 
-/// RAFT.SWITCH [BACK host port] [TIMEOUT milliseconds] [WRITERS-STOPPED] [SKIP-INDEXES]
+/// RAFT.SWITCH [BACK host port] [TIMEOUT milliseconds] [WRITERS-STOPPED] [SKIP-INDEXES] [SKIP-USERS]
 async fn raft_switch(call: AdminCall) -> CommandResult<BytesMut> {
-    let (shared, options) = (&call.shared, parse_switch_options(&call.slices())?);
+    let (shared, options) = (&call.shared, parse_switch_options(&call)?);
     let (level, what) = match options.back_to {
         Some(_) => (GUARDED_LINK, "switches back"),
         None => (EXACT_LINK, "switches"),
@@ -240,12 +240,15 @@ async fn raft_switch(call: AdminCall) -> CommandResult<BytesMut> {
     answer::ok(&call)
 }
 
-fn parse_switch_options(args: &[&[u8]]) -> CommandResult<SwitchOptions> {
-    let mut args = Args::new(args);
+fn parse_switch_options(call: &AdminCall) -> CommandResult<SwitchOptions> {
+    let (slices, directory) = (call.slices(), &call.shared.store.users);
+    let mut args = Args::new(&slices);
     let mut options = SwitchOptions {
         timeout: DEFAULT_PAUSE,
         writers_are_stopped: false,
         skips_indexes: false,
+        skips_users: false,
+        may_create_users: directory.allows(&call.login, &[b"acl", b"setuser"], call.db),
         back_to: None,
     };
     while !args.is_empty() {
@@ -253,6 +256,8 @@ fn parse_switch_options(args: &[&[u8]]) -> CommandResult<SwitchOptions> {
             options.writers_are_stopped = true;
         } else if args.flag("SKIP-INDEXES") {
             options.skips_indexes = true;
+        } else if args.flag("SKIP-USERS") {
+            options.skips_users = true;
         } else if args.remaining() > 2 && args.flag("BACK") {
             options.back_to = Some(parse_address(args.bytes()?, args.bytes()?)?);
         } else if args.flag("TIMEOUT") && !args.is_empty() {
@@ -266,7 +271,7 @@ fn parse_switch_options(args: &[&[u8]]) -> CommandResult<SwitchOptions> {
             return Err(CommandError::SYNTAX);
         }
     }
-    match options.writers_are_stopped && options.back_to.is_some() {
+    match (options.writers_are_stopped || options.skips_users) && options.back_to.is_some() {
         true => Err(CommandError::SYNTAX),
         false => Ok(options),
     }

@@ -45,7 +45,7 @@ pub(super) async fn check(
     let users = directory.newest();
     let user = users
         .get(name)
-        .map(|user| user.with_requirepass(shared.store.config.load().requirepass.expose()));
+        .map(|user| users.with_requirepass(user, shared.store.config.load().requirepass.expose()));
     let Some(user) =
         user.filter(|user| user.passwords().is_some() && user.accepts(Some(&password)))
     else {

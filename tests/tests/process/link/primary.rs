@@ -182,6 +182,10 @@ impl State {
             }
             ["INFO", _] => return Ok(self.info()),
             ["PUBSUB", ..] => return Ok(format!("*2\r\n$1\r\nc\r\n:{}\r\n", self.sentinels).into()),
+            ["ACL", "LIST"] => {
+                let default = bulk(b"user default on nopass ~* &* +@all");
+                return Ok([b"*1\r\n".to_vec(), default].concat());
+            }
             ["CLUSTER", "NODES"] => return Ok(bulk(self.cluster_nodes.as_bytes())),
             ["FUNCTION", "DUMP"] => {
                 return Ok(bulk(&dump_functions(

@@ -50,6 +50,49 @@ fn every_acknowledged_write_arrives_and_later_ones_are_refused() {
 }
 
 #[test]
+fn the_users_come_along_and_none_is_locked_out_or_overwritten() {
+    let ((source, _source_dir), (node, _dir)) = (node(), node());
+    let (old, copy) = (&mut source.client(), &mut node.client());
+    say(old, "ACL SETUSER app on >own ~app:* +set");
+    say(old, "ACL SETUSER both on >theirs ~* +get");
+    say(copy, "ACL SETUSER both on >ours ~* +@read");
+    say(copy, "ACL SETUSER switcher on nopass +raft.switch");
+    say(copy, &format!("REPLICAOF 127.0.0.1 {}", source.port()));
+    becomes(copy, "INFO replication", "master_link_status:up");
+    let check = format!("RAFT.SOURCE CHECK 127.0.0.1 {} SAMPLE 0", source.port());
+    assert!(say(copy, &check).contains("verdict: not ready"));
+
+    let app = &mut node.client();
+    say(app, "AUTH switcher any");
+    assert!(say(app, "RAFT.SWITCH").contains("permission for ACL SETUSER"));
+    assert!(say(copy, "RAFT.SWITCH").contains("other passwords here: both."));
+    assert_eq!(say(old, "SET app:key 1"), "OK");
+    say(copy, "ACL SETUSER both >theirs");
+    assert!(!say(copy, &check).contains("verdict: not ready"));
+    assert_eq!(say(copy, "RAFT.SWITCH TIMEOUT 60000"), "OK");
+    for (command, reply) in [
+        ("AUTH app own", "OK"),
+        ("SET app:key 2", "OK"),
+        ("SET other 2", "NOPERM"),
+        ("AUTH both ours", "OK"),
+        ("STRLEN app:key", "1"),
+    ] {
+        assert!(say(app, command).starts_with(reply), "{command}");
+    }
+}
+
+#[test]
+fn users_that_cannot_be_read_must_be_skipped_explicitly() {
+    let (primary, (node, _dir)) = (Primary::start(), node());
+    let copy = &mut node.client();
+    follow(copy, &primary);
+    primary.state().refuses = vec!["ACL"];
+    assert!(say(copy, "RAFT.SWITCH").contains("+acl|list"));
+    assert_unchanged(copy, &primary);
+    assert_eq!(say(copy, "RAFT.SWITCH TIMEOUT 60000 SKIP-USERS"), "OK");
+}
+
+#[test]
 fn refusals_say_what_to_do_and_change_nothing() {
     let (primary, (node, _dir)) = (Primary::start(), node());
     let copy = &mut node.client();

@@ -164,7 +164,8 @@ fn auth(
     let (user, password) = match args.rest() {
         [password] => {
             let (users, requirepass) = users::logins(shared, session.is_sentinel);
-            if requirepass.is_empty() && users.default_user().passwords().is_none() {
+            let default = users.with_requirepass(users.default_user(), requirepass.expose());
+            if default.passwords().is_none() {
                 return Err(CommandError::reply(
                     "ERR AUTH <password> called without any password configured for the default user. Are you sure your \
                      configuration is correct?",

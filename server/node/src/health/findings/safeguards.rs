@@ -8,7 +8,7 @@ use storage::ids::{DB_COUNT, DbIndex};
 use storage::proto::stats::Finding;
 
 use super::finding;
-use crate::services::{Shared, good_replicas};
+use crate::services::{Shared, good_replicas, users};
 
 /// How long a check waits for the Region's lock. After that it reports nothing.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(20);
@@ -17,6 +17,7 @@ pub(super) fn of_safeguards(shared: &Shared) -> Vec<Finding> {
     let checks = [
         of_replicas,
         of_orders,
+        of_user_files,
         of_sentinels,
         of_priority,
         of_databases,
@@ -41,6 +42,10 @@ fn of_orders(shared: &Shared) -> Option<Finding> {
         format!("The users were not changed: {reason}."),
         "Correct the option or remove it, and restart this node.",
     ))
+}
+
+fn of_user_files(shared: &Shared) -> Option<Finding> {
+    users::files::not_in_force(shared).map(|(problem, advice)| finding(problem, advice))
 }
 
 fn of_sentinels(shared: &Shared) -> Option<Finding> {

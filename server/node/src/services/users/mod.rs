@@ -14,11 +14,12 @@
 //! **If the Root's leader is missing or slow,** any Region with slots renews the lease: a change is acknowledged only once all have it.
 //!
 //! **Without any leader**, commands that need no leader use the last known users. An operator can always reach a node that is cut off.
-//! Messages and other pushes wait for a leader, unless the users were never changed.
+//! Messages and other pushes wait for a leader, unless the users were never changed. Secrets always do ([`confirm_caller`]).
 //!
 //! **After a restart** those are the users of the committed log. So a change of an existing user is followed by an empty entry, with which
 //! a majority stores the commit index.
 
+pub mod files;
 mod start;
 
 use std::cell::OnceCell;
@@ -36,7 +37,7 @@ use storage::proto::store::Pause;
 use tokio::time::{Instant, sleep, timeout};
 
 pub use self::start::seed;
-use super::{Shared, clients};
+use super::{AdminCall, Shared, clients};
 use crate::region::failure::{AGAIN, Failure};
 use crate::route::Target;
 use crate::rpc::Fallback;
@@ -81,6 +82,7 @@ pub struct UsersLease {
     is_replayed: AtomicBool,
     /// Lets this node make one change at a time.
     changing: tokio::sync::Mutex<()>,
+    files: files::Files,
 }
 
 impl UsersLease {
@@ -150,6 +152,29 @@ pub async fn confirm(shared: &Shared) -> CommandResult {
     let attempt = |leader| fetch(shared, leader);
     let confirmed = shared.regions.retry_at_leader(&root, attempt).await;
     confirmed.or_else(|failure| ensure_bootstrapped(shared).and(Err(failure.into())))
+}
+
+/// Fails unless the caller's permissions are current. Call it before revealing a secret: a user that was deleted while this node was down or
+/// partitioned can still log in here.
+pub async fn confirm_caller(call: &AdminCall) -> CommandResult {
+    if !make_current(&call.shared).await && confirm(&call.shared).await.is_err() {
+        return Err(CommandError::reply(
+            "CLUSTERDOWN this node cannot confirm your permissions without a leader, and this command needs that. Try another node",
+        ));
+    }
+    match is_unchanged(call) {
+        true => Ok(()),
+        false => Err(CommandError::reply("TRYAGAIN your user has just changed")),
+    }
+}
+
+/// Like [`confirm_caller`], but does not wait through an election.
+pub async fn is_caller_confirmed(call: &AdminCall) -> bool {
+    make_current(&call.shared).await && is_unchanged(call)
+}
+
+fn is_unchanged(call: &AdminCall) -> bool {
+    call.shared.store.users.newest().successor(&call.login) == Some(&call.login)
 }
 
 /// Fails while this node is not part of a cluster. The error tells the operator what to do.

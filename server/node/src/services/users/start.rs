@@ -1,15 +1,17 @@
-//! What a node does about the users when it starts: it gives a cluster its first users, and carries out the operator's [`StartupOrder`]s.
+//! What a node does about the users when it starts: it applies the edits of its [`files`], gives a cluster its first users, and carries out
+//! the operator's [`StartupOrder`]s.
 //!
-//! Both wait for a leader. A node that ends before that does the same at its next start.
+//! All of these wait for a leader. A node that ends before that does the same at its next start.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::acl::{AclReplace, PasswordHash, StartupOrder, Users};
+use base::acl::{AclReplace, StartupOrder, Users};
 use base::config::Settings;
+use commands::error::CommandResult;
 use tokio::time::sleep;
 
-use super::{change_without_limits, is_unreplicated};
+use super::{change_without_limits, files, is_unreplicated};
 use crate::services::Shared;
 
 /// The time between two attempts to change the users.
@@ -18,11 +20,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Replicates the first users and carries out the operator's orders. It may never return.
 pub async fn seed(shared: Arc<Shared>) {
     let (directory, settings) = (&shared.store.users, shared.store.config.snapshot());
+    let loaded_before = files::apply_edits(&shared).await;
     let orders = orders(&settings);
     if !orders.is_empty() || is_unreplicated(&directory.newest()) {
         replicate(&shared, &orders, &settings).await;
     }
-    report(&directory.newest(), &settings);
+    files::compare(&shared, loaded_before).await;
     if orders.is_empty() {
         // The mark of an earlier start may still be in the log, or only on the leader.
         let mut known = directory.subscribe();
@@ -66,24 +69,32 @@ fn read_password(file: &str) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Tries until the users are replicated, with the effect and the marks of these orders.
-async fn replicate(shared: &Shared, orders: &[StartupOrder<'_>], settings: &Settings) {
-    let edit = |users: &mut Users| Ok(apply_orders(shared, users, orders, settings));
+/// Tries a change until it is replicated. With `is_requested`, the operator is told why it waits.
+pub(super) async fn until_changed<T>(
+    shared: &Shared,
+    is_requested: bool,
+    edit: impl Fn(&mut Users) -> CommandResult<T>,
+) -> T {
     let mut last_error = String::new();
-    let outcome = loop {
-        let error = match change_without_limits(shared, edit).await {
-            Ok(outcome) => break outcome,
+    loop {
+        let error = match change_without_limits(shared, &edit).await {
+            Ok(outcome) => return outcome,
             Err(error) => error.to_string(),
         };
-        if orders.is_empty() {
+        if !is_requested {
             tracing::debug!("the configured users are not replicated yet: {error}");
         } else if error != last_error {
             tracing::warn!("cannot change the users yet, retrying: {error}");
         }
         last_error = error;
         sleep(RETRY_INTERVAL).await;
-    };
-    match outcome {
+    }
+}
+
+/// Tries until the users are replicated, with the effect and the marks of these orders.
+async fn replicate(shared: &Shared, orders: &[StartupOrder<'_>], settings: &Settings) {
+    let edit = |users: &mut Users| Ok(apply_orders(shared, users, orders, settings));
+    match until_changed(shared, !orders.is_empty(), edit).await {
         Ok(lines) => lines.iter().for_each(|line| tracing::warn!("{line}")),
         Err(reason) => {
             tracing::error!("the users were not changed: {reason}");
@@ -133,29 +144,4 @@ fn apply_orders(
     after.mark(shared.store.id, orders, |store| members.excludes(store));
     *users = after;
     Ok(lines)
-}
-
-/// Logs which users are in force.
-fn report(users: &Users, settings: &Settings) {
-    const ADVICE: &str = "change them with ACL SETUSER or ACL LOAD";
-    let requirepass = settings.requirepass.expose();
-    let lines = |users: &Users| -> Vec<_> {
-        let seen_here = users.iter().map(|user| user.with_requirepass(requirepass));
-        seen_here.map(|user| user.describe()).collect()
-    };
-    if is_unreplicated(&settings.users) && lines(users) != lines(&settings.users) {
-        tracing::warn!(
-            "the configured users have no effect: the replicated users take precedence; {ADVICE}"
-        );
-    } else if users.version() > 0 {
-        tracing::info!(
-            "using the cluster's {} replicated users; {ADVICE}",
-            users.iter().len()
-        );
-    }
-    let lacks_it =
-        |known: &[PasswordHash]| !known.contains(&PasswordHash::of(requirepass.as_bytes()));
-    if !requirepass.is_empty() && users.default_user().passwords().is_some_and(lacks_it) {
-        tracing::warn!("requirepass has no effect: the user default has replicated passwords");
-    }
 }

@@ -17,6 +17,7 @@
 //! | `functions`, `indexes` | copy the source's function libraries and search indexes |
 //! | `switch`, `fence`, `fences` | RAFT.SWITCH; how it stops the source's writers |
 //! | `verify` | finds and copies what the source has not replicated, for RAFT.SWITCH |
+//! | `users` | copies and compares the source's users, for RAFT.SWITCH |
 //! | `back` | RAFT.SWITCH BACK |
 //! | `origin` | notices that the source has been replaced |
 //! | `source` | sends commands to one server, on a second connection |
@@ -40,6 +41,7 @@ mod precheck;
 pub(crate) mod source;
 mod stream;
 pub(crate) mod switch;
+pub(crate) mod users;
 mod verify;
 
 use std::collections::BTreeMap;

@@ -159,9 +159,14 @@ impl<'a> PrimaryConnection<'a> {
 
     /// True for Redis 7 or later, and for Valkey.
     pub(super) fn is_redis_7(&mut self) -> anyhow::Result<bool> {
+        self.is_at_least(7)
+    }
+
+    /// Whether the server is compatible with this major version of Redis.
+    pub(super) fn is_at_least(&mut self, version: u32) -> anyhow::Result<bool> {
         let info = self.ask(&["INFO", "server"], ALLOW)?;
         let major = field(&info, "redis_version").and_then(|it| it.split('.').next()?.parse().ok());
-        Ok(major.is_none_or(|major: u32| major >= 7))
+        Ok(major.is_none_or(|major: u32| major >= version))
     }
 
     /// Sends a command that stops or resumes writers.

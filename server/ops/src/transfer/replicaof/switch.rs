@@ -2,7 +2,8 @@
 //!
 //! The node that gets the command does the work, on a thread of its own:
 //!
-//! 1. It checks the link and the primary, and waits until the copy is close behind. No search index may be missing.
+//! 1. It checks the link and the primary, and waits until the copy is close behind. No search index may be missing. It brings the
+//!    primary's [`users`].
 //! 2. It records a *handover* in the log, and pauses the primary's writers for a bounded time.
 //! 3. When the copy has everything, it *fences* the primary, which then refuses writes for good.
 //! 4. It checks again that the copy has everything. So nothing depends on how long the pause has held. It then copies
@@ -43,7 +44,7 @@ use tokio::time::sleep;
 
 use super::fences::Fences;
 use super::verify::{Suspects, Verifier, indexes};
-use super::{RETRY_INTERVAL, UNKNOWN_STREAM, back, entries, functions};
+use super::{RETRY_INTERVAL, UNKNOWN_STREAM, back, entries, functions, users};
 use crate::cluster::identity;
 
 /// The interval at which the copy's progress is polled.
@@ -68,6 +69,10 @@ pub(crate) struct SwitchOptions {
     pub(crate) writers_are_stopped: bool,
     /// The operator creates the missing search indexes after the switch.
     pub(crate) skips_indexes: bool,
+    /// The operator takes care of the users, so they are neither copied nor compared.
+    pub(crate) skips_users: bool,
+    /// The operator may run ACL SETUSER. Otherwise the source's users would be a way around that.
+    pub(crate) may_create_users: bool,
     /// The replica that takes over from this cluster, for RAFT.SWITCH BACK.
     pub(crate) back_to: Option<Address>,
 }
@@ -262,6 +267,9 @@ impl<'a> Switch<'a> {
         self.until_copied(Instant::now() + options.timeout, is_wanted)
             .await?;
         self.check_indexes(options).await?;
+        for (_, source) in self.fences.sources().filter(|_| !options.skips_users) {
+            users::bring(self.log.shared, source, options.may_create_users).await?;
+        }
         let verifier = self.verifier(None, is_wanted);
         let suspects = verifier.find(creations).await?;
         if !options.writers_are_stopped {

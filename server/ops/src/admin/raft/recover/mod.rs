@@ -5,11 +5,12 @@ mod region;
 
 use std::sync::Arc;
 
+use base::acl::PasswordHash;
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use node::region::Region;
-use node::services::{AdminCall, Shared};
+use node::services::{AdminCall, Shared, users};
 use node::store::StopMode;
 use os::logging::list;
 use raftstore::Status;
@@ -23,13 +24,14 @@ use crate::cluster::next_start::{self, NextStart};
 /// The word that confirms a recovery.
 const WORD: &str = "LOSE-WRITES";
 
-/// RAFT.RECOVER [REGION id] [LOSE-WRITES | TEXT]. Without LOSE-WRITES, it only describes what would be lost.
+/// RAFT.RECOVER [REGION id] [LOSE-WRITES [SECRET secret] | TEXT]. Without LOSE-WRITES, it only describes what would be lost.
 pub(super) async fn recover(call: AdminCall) -> CommandResult<BytesMut> {
     let slices = call.slices();
     let mut args = Args::new(&slices);
     let region = args.flag("REGION").then(|| args.int()).transpose()?;
     let form = ReplyFormat::asked(&mut args);
     let word = (!args.is_empty()).then(|| args.bytes()).transpose()?;
+    let secret = args.flag("SECRET").then(|| args.bytes()).transpose()?;
     args.finish()?;
     if word
         .is_some_and(|it| form != ReplyFormat::Whole || !it.eq_ignore_ascii_case(WORD.as_bytes()))
@@ -41,7 +43,7 @@ pub(super) async fn recover(call: AdminCall) -> CommandResult<BytesMut> {
     let dry_run = word.is_none().then_some(form);
     match region {
         Some(id) => recover_region(&call, RegionId(id.try_into().unwrap_or(0)), dry_run).await,
-        None => recover_alone(&call, dry_run).await,
+        None => recover_alone(&call, dry_run, secret).await,
     }
 }
 
@@ -55,13 +57,18 @@ async fn recover_region(
     if let Some(form) = dry_run {
         return text_reply(call, form, &recovery.dry_run().await?);
     }
+    users::confirm_caller(call).await?;
     let done = recovery.carry_out().await?;
     tracing::warn!("RAFT.RECOVER by client {}: {done}", call.client_id);
     encode(call, |out| out.simple(&format!("OK {done}")))
 }
 
 /// Restarts this node as a single-node cluster. With `dry_run`, it only describes the effect.
-async fn recover_alone(call: &AdminCall, dry_run: Option<ReplyFormat>) -> CommandResult<BytesMut> {
+async fn recover_alone(
+    call: &AdminCall,
+    dry_run: Option<ReplyFormat>,
+    secret: Option<&[u8]>,
+) -> CommandResult<BytesMut> {
     let status = call.shared.regions.root().status();
     let of_root = RecoveryPlan::of(&call.shared, &status)?;
     let (regions, own) = (call.shared.regions.each(), call.shared.store.id);
@@ -70,11 +77,41 @@ async fn recover_alone(call: &AdminCall, dry_run: Option<ReplyFormat>) -> Comman
     if let Some(form) = dry_run {
         return text_reply(call, form, &(of_root.text(&status) + &of_regions));
     }
+    check_secret(call, secret)?;
     tracing::warn!(
         "RAFT.RECOVER by client {}: this node becomes a cluster of its own",
         call.client_id
     );
     restart(call, &NextStart::Recover)
+}
+
+/// A login proves nothing here: the caller's user may have been deleted by a change that this node has missed, and that the recovery would
+/// discard. As in protected mode, a client on this machine is trusted while the node has neither users nor a password.
+fn check_secret(call: &AdminCall, given: Option<&[u8]>) -> CommandResult {
+    let (settings, users) = (
+        call.shared.store.config.load(),
+        call.shared.store.users.newest(),
+    );
+    let Some(given) = given else {
+        let is_unprotected = users.version() == 0 && users.is_open(settings.requirepass.expose());
+        return (is_unprotected && call.is_local).then_some(()).ok_or_else(|| {
+            CommandError::reply(format!(
+                "ERR this node cannot confirm your permissions without a majority. Add the cluster secret: RAFT.RECOVER {WORD} SECRET secret"
+            ))
+        });
+    };
+    // `redis-cli -x` sends a file with its line end. Comparing hashes does not reveal how much of a guess is right.
+    let given = PasswordHash::of(given.trim_ascii());
+    let secrets = settings.cluster_secrets();
+    let secrets = secrets.map_err(|why| CommandError::reply(format!("ERR {why}")))?;
+    let mut hashes =
+        (secrets.iter()).map(|it| PasswordHash::of(it.expose().as_bytes().trim_ascii()));
+    match hashes.any(|hash| hash == given) {
+        true => Ok(()),
+        false => Err(CommandError::reply(
+            "ERR this is not the cluster secret of this node",
+        )),
+    }
 }
 
 /// The Regions' logs may have lost different entries.
@@ -195,7 +232,7 @@ impl RecoveryPlan {
              - Ask every node that still runs: the one with the greatest term, then the greatest index, loses least.\n\
              - Make sure that none of the nodes {others} ever starts again with its present data: it would not know about the \
              recovery.\n\
-             Then: RAFT.RECOVER {}. This node restarts as a cluster with a new id; let others join it with empty directories \
+             Then: RAFT.RECOVER {} SECRET and the cluster secret. This node restarts as a cluster with a new id; let others join it with empty directories \
              (--join).\n",
             self.answering,
             self.voters,

@@ -138,7 +138,7 @@ fn roles(check: &mut Check<'_>) -> SourceResult<()> {
     if roles > 0 {
         check.report.warning(
             format!("TinyKV does not support the ACL roles of Valkey 9.2: {roles}"),
-            "When you create a user here, give it the rules of its roles (ACL GETROLE) instead of role=.",
+            "RAFT.SWITCH does not copy a user that has a role. Create it here, with the rules of its roles (ACL GETROLE) instead of role=.",
         );
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! RAFT.SOURCE CHECK reports whether this cluster can copy and replace a Redis server, the *source*.
 //! A sharded cluster checks each master of a Redis Cluster.
 //!
-//! The check changes nothing on either side, and keeps no state. It runs on the node that got the command, and needs no leader. It ends
+//! The check changes nothing on either side, and keeps no state. It runs on the node that got the command. It ends
 //! within [`TIME_LIMIT`] plus the sampling time, even if its client leaves. The report holds no keys, values, code or
 //! passwords, and no error texts, which may quote them.
 //!
@@ -32,7 +32,7 @@ use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use keyspace::rdb::NewerFeature;
-use node::services::{AdminCall, Shared};
+use node::services::{AdminCall, Shared, users};
 use node::store::StopMode;
 use storage::level::{self, Level};
 use storage::proto::shard::Address;
@@ -148,7 +148,7 @@ const STEPS: &[(&str, CheckFn, &str)] = &[
     (
         "users",
         settings::users,
-        "Create the source's users here: they are not copied.",
+        "Give masteruser +acl|list. Or create the source's users here, and add SKIP-USERS to RAFT.SWITCH.",
     ),
 ];
 
@@ -238,6 +238,8 @@ struct CheckRequest {
 /// RAFT.SOURCE CHECK host port [SAMPLE seconds] [TEXT]
 pub(super) async fn source(call: AdminCall) -> CommandResult<BytesMut> {
     let (order, form) = parse(&mut Args::new(&call.slices()))?;
+    // The check sends `masterauth` to any address.
+    users::confirm_caller(&call).await?;
     let turn = TURN.try_acquire().map_err(|_| {
         CommandError::reply(
             "ERR this node is already checking a source: wait until that has finished",

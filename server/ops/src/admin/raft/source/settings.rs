@@ -1,5 +1,6 @@
-//! Compares the source's memory and settings with this node's. REPLICAOF copies neither settings nor users.
+//! Compares the source's memory, settings and users with this node's.
 
+use base::acl::{DEFAULT_USER, Outlook, SourceUser};
 use base::config::kind::Choice;
 use storage::ids::{DB_COUNT, DbIndex};
 
@@ -7,6 +8,7 @@ use super::Check;
 use super::connection::{SourceError, SourceResult, shown};
 use super::server::major_version;
 use crate::admin::info::text::human;
+use crate::transfer::replicaof::users;
 
 /// With a smaller backlog, a busy source drops the writes that the link misses during an election here.
 const MIN_BACKLOG_BYTES: u64 = 16 << 20;
@@ -163,18 +165,53 @@ pub(super) fn events(check: &mut Check<'_>) -> SourceResult<()> {
 pub(super) fn users(check: &mut Check<'_>) -> SourceResult<()> {
     // Users came with Redis 6.
     let major = check.info().and_then(|info| major_version(&info));
-    let names = match major {
-        Ok(..6) => Vec::new(),
-        _ => check.source.list(&["ACL", "USERS"])?,
+    let theirs = match major {
+        Ok(..6) => users::of_old_server(check.shared),
+        _ => users::parse(&check.source.list(&["ACL", "LIST"])?)
+            .ok_or_else(|| SourceError::unexpected_reply("ACL LIST"))?,
     };
-    let names = names.iter().filter_map(|name| name.as_bytes());
-    let users = check.shared.store.users.newest();
-    match names.filter(|name| users.get(name).is_none()).count() {
-        0 => check.report.fine("all users of the source exist here; their passwords and rules are not compared"),
-        missing => check.report.warning(
-            format!("users of the source that do not exist here: {missing}"),
-            "Compare ACL USERS on both sides, and create those that your clients use: see docs/security.md.",
-        ),
+    let (own, settings) = (
+        check.shared.store.users.newest(),
+        check.shared.store.config.snapshot(),
+    );
+    // The report shows no other name.
+    let users_with = |outlook| {
+        let has_it = |it: &&SourceUser| own.outlook(it, settings.requirepass.expose()) == outlook;
+        let names = Vec::from_iter(theirs.iter().filter(has_it).map(|it| &it.name[..]));
+        match names.len() {
+            0 => None,
+            count if names.contains(&DEFAULT_USER) => Some(format!("{count}, including default")),
+            count => Some(count.to_string()),
+        }
+    };
+    let report = &mut check.report;
+    if let Some(users) = users_with(Outlook::OtherPassword) {
+        report.obstacle(
+            format!("users whose passwords on the source do not work here: {users}"),
+            "Compare ACL LIST on both sides. Add the passwords here with ACL SETUSER, or with CONFIG SET requirepass for default.",
+        );
     }
+    if let Some(users) = users_with(Outlook::Unsupported) {
+        report.obstacle(
+            format!("users that cannot be copied, because a rule does not exist here: {users}"),
+            "Create them here with ACL SETUSER, which names the rule.",
+        );
+    }
+    if let Some(users) = users_with(Outlook::NeedsPassword) {
+        report.unchecked(
+            format!("users that need no password on the source, but need one here: {users}"),
+            "Make sure that their clients get the password, and add SKIP-USERS to RAFT.SWITCH.",
+        );
+    }
+    if let Some(users) = users_with(Outlook::OtherRules) {
+        report.warning(
+            format!("users that have other rules here: {users}"),
+            "Compare ACL LIST on both sides. RAFT.SWITCH changes no user that exists here.",
+        );
+    }
+    report.otherwise_fine(match users_with(Outlook::Missing) {
+        Some(users) => format!("users that RAFT.SWITCH will copy: {users}"),
+        None => "all users of the source can log in here".to_owned(),
+    });
     Ok(())
 }
