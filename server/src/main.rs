@@ -8,6 +8,7 @@ use std::process::{Command, ExitCode};
 use base::config::document;
 use base::config::source::{self, Invocation};
 use base::config::{AppendFsync, Config};
+use base::process::arguments;
 use base::process::bootstrap;
 use base::process::open_files;
 use base::process::pid_file::PidFile;
@@ -37,7 +38,7 @@ fn main() -> ExitCode {
 
 /// Does what the arguments ask for. An error says what is wrong with them.
 fn run() -> anyhow::Result<ExitCode> {
-    let mut args = std::env::args_os().peekable();
+    let mut args = arguments::own().iter().cloned().peekable();
     if args
         .next()
         .is_some_and(|program| test_server::is_named_by(&program))
@@ -154,8 +155,7 @@ fn start_again() -> String {
 }
 
 fn same_command() -> io::Result<Command> {
-    let mut command = Command::new(std::env::current_exe()?);
-    command.args(std::env::args_os().skip(1));
+    let mut command = arguments::command(arguments::own().get(1..).unwrap_or_default())?;
     if let Some(directives) = source::STANDARD_INPUT.get() {
         // Keep the directives off the disk: they may hold passwords.
         command.stdin(system::input_from_memory(directives)?);

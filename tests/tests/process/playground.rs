@@ -45,7 +45,7 @@ fn number_after(text: &str, words: &str) -> u32 {
 }
 
 /// Those of all processes. A small Linux has no `ps`, and macOS has no /proc.
-fn command_lines() -> Vec<String> {
+pub(super) fn command_lines() -> Vec<String> {
     let Ok(all) = fs::read_dir("/proc") else {
         let listed = Command::new("ps")
             .args(["-Awwo", "command"])
@@ -325,7 +325,7 @@ fn any_signal_cleans_up_everything_even_with_a_stopped_node() {
 #[test]
 fn chaos_loses_nothing_of_a_placed_cluster_with_a_password() {
     let options =
-        "--chaos --sharding yes --shard-replicas 3 --regions-per-node 1 --requirepass secret";
+        "--chaos --sharding yes --shard-replicas 3 --regions-per-node 1 --requirepass of-chaos";
     let mut playground = Playground::start(5, &options.split(' ').collect::<Vec<_>>());
     assert!(playground.line("Connect:").ends_with("--askpass"));
     let mut client = Client::connect(playground.port + 4).expect("a connection");
@@ -333,9 +333,10 @@ fn chaos_loses_nothing_of_a_placed_cluster_with_a_password() {
     playground.line(", the leader, was killed");
     let figures = playground.line_after("starts again", "acknowledged");
     assert!(number_after(&figures, "acknowledged ") > 0);
+    assert!(!command_lines().concat().contains("of-chaos"));
     until("the cluster is placed", || {
         let mut client = Client::connect(playground.port).ok()?;
-        client.call(&["AUTH", "secret"]).ok()?;
+        client.call(&["AUTH", "of-chaos"]).ok()?;
         let info = client.call(&["INFO", "raft"]).ok()?;
         info.as_str()?
             .contains("raft_shard_replicas:3")

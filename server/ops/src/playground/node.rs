@@ -10,6 +10,7 @@ use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use base::process::arguments;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -79,15 +80,14 @@ impl ChildNode {
     pub(super) fn spawn(
         id: usize,
         (port, metrics_port): (u16, u16),
-        args: Vec<OsString>,
+        args: &[OsString],
         folder: &TemporaryDirectory,
         group: &ProcessGroup,
     ) -> io::Result<Self> {
         let log = folder.path().join(format!("node-{id}.log"));
         let output = File::options().create(true).append(true).open(&log)?;
-        let mut command = Command::new(std::env::current_exe()?);
+        let mut command = arguments::command(args)?;
         command
-            .args(args)
             // The cleaner's pipe. A node never reads stdin, and keeps it open when it restarts itself.
             .stdin(folder.hold()?)
             .stdout(output.try_clone()?)

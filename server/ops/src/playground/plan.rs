@@ -1,6 +1,6 @@
 //! The ports and the arguments of each node.
 //!
-//! The first node gets each configured port, and the other nodes count up from it. The arguments hold no secret, because `ps` shows them.
+//! The first node gets each configured port, and the other nodes count up from it.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -223,7 +223,7 @@ impl PlaygroundPlan {
                 "--dir".into(),
                 dir.into(),
             ]);
-            ChildNode::spawn(id, (ports.client, ports.metrics), args, folder, group)
+            ChildNode::spawn(id, (ports.client, ports.metrics), &args, folder, group)
                 .with_context(|| format!("cannot start node {id}"))
         };
         (1..).zip(&self.ports).map(start).collect()
