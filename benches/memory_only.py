@@ -6,6 +6,9 @@ drift: the values of a full cache change in size and type, while a few old keys 
 resync: a follower is killed and restarted, and gets millions of keys back. Then half of the keys expire at once, and the rest are flushed.
 It shows how long each takes, and the longest wait of another client.
 
+restart: a follower with millions of keys gets SIGTERM, and starts again while a client writes. It shows the time until the keys are in its
+memory again, with and without `memory-only`, beside the full resync of Redis.
+
 growth: a full, sharded cache grows from three nodes to six, while clients write. It shows the keys that it holds, and the clients' errors.
 
 soak: three nodes run the drift in cgroups with the manual's memory limit, and one of them is killed now and then. It needs root, and runs
@@ -223,6 +226,46 @@ def measure_resync(session: Session, given: argparse.Namespace) -> None:
             print_row(contender.name, *cells, *expire_half(group, given.keys), *flush(group))
 
 
+def is_warm(server: Server, keys: int) -> bool:
+    """Whether a node of TinyKV has this many keys in memory."""
+    return int(server.info("memory")["keys_in_memory"]) >= keys
+
+
+def restart(group: Group, keys: int) -> tuple[float, float, list[str]]:
+    """Restarts a follower of TinyKV cleanly. Returns the seconds of the stop and of the load, the elections, and the longest wait."""
+    follower, term_before, waits = group.servers[-1], term(group), list[str]()
+    with probing(group.leader, waits):
+        began = time.monotonic()
+        follower.stop(signal.SIGTERM)
+        follower.start()
+        until("the keys are in memory", lambda: is_warm(follower, keys), pause_seconds=0.05, patience_seconds=600)
+        seconds = time.monotonic() - follower.started
+    group.find_leader()
+    return follower.started - began, seconds, [str(term(group) - term_before), *waits]
+
+
+def measure_restart(session: Session, given: argparse.Namespace) -> None:
+    """Prints the table of the clean restart."""
+    print_title("Clean restart", f"Three servers with {given.keys:,} values of {RESYNC_VALUE_BYTES} bytes.")
+    print_head("server", "stop, s", "start until the keys are in memory, s", "total, s", "elections", "longest wait, ms")
+    value = data.random_text(RESYNC_VALUE_BYTES)
+    cases = [(it, "memory-only" if it.is_tinykv else "full resync", cache_directives(it)) for it in session.contenders]
+    for contender, mode, directives in [*cases, (session.tinykv, "durable", ["--appendfsync", "always"])]:
+        say(f"restart: {contender.name}, {mode}")
+        with session.launcher.three(contender, directives) as group:
+            if mode != "durable":
+                wait_for_keys(group)
+            group.leader.load(data.numbered("SET", data.KEY, value)(given.keys))
+            group.settle()
+            if contender.is_tinykv:
+                stop, load, rest = restart(group, given.keys)
+                cells = [f"{stop:.1f}", f"{load:.1f}", f"{stop + load:.1f}", *rest]
+            else:
+                seconds, *rest = resync(group)
+                cells = [NOTHING, seconds, seconds, *rest]
+            print_row(f"{contender.name}, {mode}", *cells)
+
+
 @contextmanager
 def writing(servers: Sequence[Server], rate_mb: int, pipelines: list[tuple[float, int]]) -> Iterator[None]:
     """A client of each server writes new keys meanwhile. Appends the seconds and the errors of each pipeline to `pipelines`."""
@@ -316,10 +359,10 @@ def soak(session: Session, given: argparse.Namespace) -> None:
 def main() -> None:
     """Prints the tables."""
     parser = arguments(__doc__)
-    parser.add_argument("--only", choices=["drift", "resync", "growth", "soak"], help="only this table")
+    parser.add_argument("--only", choices=["drift", "resync", "restart", "growth", "soak"], help="only this table")
     parser.add_argument("--maxmemory-mb", type=positive, default=300, help="of the drift, the growth and the soak (%(default)s)")
     parser.add_argument("--rate-mb", type=positive, default=50, help="the most that they write per second (%(default)s)")
-    parser.add_argument("--keys", type=positive, default=5_000_000, help="of the resync (%(default)s)")
+    parser.add_argument("--keys", type=positive, default=5_000_000, help="of the resync and the restart (%(default)s)")
     parser.add_argument("--minutes", type=float, default=120, help="of the soak (%(default)s)")
     parser.add_argument("--kill-minutes", type=float, default=3, help="between two kills of the soak (%(default)s)")
     parser.add_argument("--cap-mb", type=positive, help="the soak's memory limit for each node (1.25 times maxmemory + 200)")
@@ -329,6 +372,8 @@ def main() -> None:
             measure_drift(session, given)
         if given.only in (None, "resync"):
             measure_resync(session, given)
+        if given.only in (None, "restart"):
+            measure_restart(session, given)
         if given.only in (None, "growth"):
             measure_growth(session, given)
         if given.only == "soak":
