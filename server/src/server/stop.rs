@@ -26,6 +26,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between two checks whether another node has the keys.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// How long a stopping node waits for a Region's lock to prepare a quick exit. Without the lock, the exit only takes longer.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(20);
+
 /// Saving is given up after this many reports that found the disk full.
 const MOST_REPORTS_WITHOUT_ROOM: u32 = 5;
 
@@ -153,6 +156,9 @@ pub(super) async fn finish(shared: &Shared, how: StopMode) {
                 .map(|region| last_checkpoint(region).instrument(region_span(region.id()))),
         )
         .await;
+    }
+    for dataset in regions.iter().filter_map(|it| it.try_memory(LOCK_TIMEOUT)) {
+        dataset.databases().leak_when_dropped();
     }
     shared.store.stop.send_replace(StopMode::Now);
     if how != StopMode::Now {

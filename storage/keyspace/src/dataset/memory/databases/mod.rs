@@ -2,6 +2,8 @@
 
 mod indexes;
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use bytes::Bytes;
 use storage::ids::{ALL_DB_COUNT, DB_COUNT, DbIndex, LogIndex, SLOT_COUNT};
 use storage::{Error, Result};
@@ -27,6 +29,16 @@ pub struct Databases {
     definition_bytes: [usize; ALL_DB_COUNT as usize],
     /// The definitions of indexes have changed since the last freeze.
     has_new_indexes: bool,
+    /// See [`Self::leak_when_dropped`].
+    leaks: AtomicBool,
+}
+
+impl Drop for Databases {
+    fn drop(&mut self) {
+        if *self.leaks.get_mut() {
+            std::mem::forget(std::mem::take(&mut self.all));
+        }
+    }
 }
 
 impl Databases {
@@ -38,7 +50,13 @@ impl Databases {
             most_fields: 0,
             definition_bytes: Default::default(),
             has_new_indexes: false,
+            leaks: AtomicBool::new(false),
         }
+    }
+
+    /// Leaves the memory of the keys to the system, because the process is about to end. Freeing millions of keys takes seconds.
+    pub fn leak_when_dropped(&self) {
+        self.leaks.store(true, Ordering::Relaxed);
     }
 
     /// All databases, by physical number.
