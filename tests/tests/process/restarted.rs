@@ -2,7 +2,8 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use tests::process::{Cluster, until, wait_for_equal_digests};
+use rustix::process::Signal;
+use tests::process::{Cluster, Server, until, wait_for_equal_digests};
 
 /// Reads whose replies have no order that Redis promises.
 const READS: &[&str] = &[
@@ -72,4 +73,39 @@ fn scripts_and_spop_see_the_same_element_order_after_a_restart() {
         });
     }
     wait_for_equal_digests(&addresses);
+}
+
+#[test]
+fn a_restarted_node_loads_all_keys_while_clients_write() {
+    const KEYS: u64 = 3000;
+    let long = "x".repeat(100);
+    let writes = (0..KEYS / 3).map(|n| {
+        format!("SET plain{n} {n}\r\nSET expiring{n} {n} EX 3600\r\nHSET hash{n} field {long}\r\n")
+    });
+    let writes: String = writes.collect();
+    for options in [
+        &["--memory-only", "yes"][..],
+        &["--sharding", "yes", "--regions-per-node", "3"],
+    ] {
+        let (mut node, _dir) = Server::start_temporary(options);
+        let mut client = node.client();
+        until("the slots have moved", || {
+            let state = client.info("raft", "raft_sharding");
+            (state == "balanced" || !options.contains(&"--sharding")).then_some(())
+        });
+        client.send(writes.as_bytes()).expect("it is sent");
+        (0..KEYS).for_each(|_| drop(client.reply().expect("a reply")));
+        node.signal(Signal::TERM);
+        assert!(node.wait().success());
+        node.start_again();
+        node.wait_until_it_answers();
+        let mut client = node.client();
+        until("all keys are in memory", || {
+            assert_eq!(client.text(&["SET", "plain1", "new"]), "OK");
+            let counts = ["keys_to_load", "keys_in_memory"].map(|it| client.info("memory", it));
+            (counts == [0, KEYS].map(|it| it.to_string())).then_some(())
+        });
+        assert_eq!(client.text(&["GET", "plain1"]), "new");
+        assert_eq!(client.text(&["HSTRLEN", "hash7", "field"]), "100");
+    }
 }

@@ -70,6 +70,8 @@ pub struct Stats {
     pub disk_reads: DiskReads,
     /// Defragmentation.
     pub defrag: DefragStats,
+    /// Keys that are only on disk, in the Regions that are loading their keys after a start.
+    pub keys_to_load: AtomicU64,
     /// Objects that the checkpoint thread is about to free.
     pub objects_to_free: AtomicU64,
     /// Objects that the checkpoint thread has freed.

@@ -1,4 +1,4 @@
-//! The apply worker: executes committed entries on the Region's memory, and replies. It also loads and drops keys, and starts checkpoints.
+//! The apply worker: executes committed entries on the Region's memory, and replies. It also has keys loaded, drops keys, and starts checkpoints.
 
 pub(crate) mod budget;
 pub(crate) mod checkpoint;
@@ -9,6 +9,7 @@ pub(crate) mod loader;
 pub(crate) mod memory_budget;
 pub(crate) mod read_ahead;
 mod task;
+mod warm_up;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -35,10 +36,11 @@ use crate::apply::idle::{IdleWatch, IdleWork};
 use crate::apply::link::{ApplyMessage, ApplyReport, WorkerLink};
 use crate::apply::loader::Loader;
 use crate::apply::read_ahead::ApplyReadAhead;
+use crate::apply::warm_up::WarmUp;
 use crate::config::StoreOptions;
 use crate::fatal::fatal;
 
-/// The most records that are loaded or promoted between two checks of the inbox.
+/// The most records that are promoted between two checks of the inbox.
 const UPKEEP_BUDGET: usize = 256;
 
 /// The most objects that are dropped at once.
@@ -50,7 +52,7 @@ const IDLE: Duration = Duration::from_millis(100);
 /// After this long without work, the worker polls only at each [`beat::SLOW`], unless there may be cold keys.
 const SLOW_POLL_AFTER: Duration = Duration::from_secs(2);
 
-/// How often a worker that is never idle does a slice of upkeep.
+/// How often a worker does a slice of upkeep while it is never idle, or while keys are loaded.
 const UPKEEP_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How often the worker checks whether many records on disk are dead. A flush, the deletion of a large collection, or any checkpoint on a
@@ -92,14 +94,15 @@ pub(crate) struct ApplyWorker {
     replacing: bool,
     last_checkpoint: Instant,
     last_upkeep: Instant,
+    /// The last slice of upkeep had work, so more may be left.
+    has_upkeep: bool,
     /// A checkpoint has ended since the last upkeep, so the objects that it saved may be dropped.
     has_clean: bool,
     /// The last check for dead records. `None` at first, so that the leftovers of the previous process are checked at once.
     last_reclaim: Option<Instant>,
     purges: Purges,
     waiting: CheckpointWaiters,
-    /// False when the memory holds every record of the kv engine.
-    loading: bool,
+    warm_up: WarmUp,
     /// When a cache last began to scan for keys that it lacks.
     last_load: Instant,
     budget: RegionBudget,
@@ -158,6 +161,7 @@ impl ApplyWorker {
     ) -> Self {
         let now = Instant::now();
         Self {
+            warm_up: WarmUp::new(machine.clone()),
             machine,
             open,
             link,
@@ -168,11 +172,11 @@ impl ApplyWorker {
             replacing: false,
             last_checkpoint: now,
             last_upkeep: now,
+            has_upkeep: false,
             has_clean: false,
             last_reclaim: None,
             purges: Purges::default(),
             waiting: CheckpointWaiters::default(),
-            loading: true,
             last_load: now,
             budget,
             loader: Loader::default(),
@@ -184,7 +188,7 @@ impl ApplyWorker {
 
     pub(crate) fn run(mut self) {
         let mut messages = Vec::new();
-        let (mut idle, mut worked_at, mut seen_bytes) = (IDLE, Instant::now(), 0);
+        let (mut idle, mut worked_at, mut seen_bytes) = (Duration::ZERO, Instant::now(), 0);
         loop {
             self.link.take(&mut messages, idle);
             let waited = messages.is_empty();
@@ -197,7 +201,7 @@ impl ApplyWorker {
                 if matches!(message, ApplyMessage::Stop) {
                     return;
                 }
-                let began = self.loading.then(Instant::now);
+                let began = self.warm_up.is_first_load().then(Instant::now);
                 self.receive(message);
                 // A node with a long backlog must still load the keys that it works on.
                 if self.upkeep_is_due() {
@@ -211,7 +215,11 @@ impl ApplyWorker {
             self.publish_is_behind();
             self.reclaim_now_and_then();
             // An idle worker does upkeep continuously, a slice at a time. A busy worker does a slice at intervals.
-            let busy = ((waited || self.upkeep_is_due()) && self.upkeep()) || fills;
+            if waited || self.upkeep_is_due() {
+                self.upkeep();
+            }
+            // A message must not send the worker to sleep while upkeep is left. Occasional writes would then set its pace.
+            let busy = self.has_upkeep || fills;
             // The driver executes small entries without notifying the worker.
             let bytes = self.link.progress.bytes.load(Ordering::Relaxed);
             if std::mem::replace(&mut seen_bytes, bytes) != bytes || busy || !waited {
@@ -219,6 +227,8 @@ impl ApplyWorker {
             }
             idle = if busy {
                 Duration::ZERO
+            } else if self.warm_up.is_running() {
+                UPKEEP_INTERVAL
             } else if worked_at.elapsed() < SLOW_POLL_AFTER || self.machine.may_be_cold() {
                 IDLE
             } else {
@@ -237,11 +247,26 @@ impl ApplyWorker {
         due
     }
 
-    /// Does upkeep after a task that `took` this long. A cache spends as long again on loading: it needs all keys anyway, and its entries
-    /// are several times slower while they read from disk.
+    /// Does upkeep after a task that `took` this long. A cache leaves the lock to the load for as long again: it needs all keys anyway, and
+    /// its entries are several times slower while they read from disk.
     fn upkeep_after(&mut self, took: Duration) {
-        let end = Instant::now() + took.min(LONGEST_LOADING);
-        while self.upkeep() && Instant::now() < end && self.dataset().read().is_to_load_more() {}
+        self.upkeep();
+        if self.warm_up.is_running() && self.dataset().read().is_to_load_more() {
+            self.wait_for_warm_up(took.min(LONGEST_LOADING));
+        }
+    }
+
+    /// Executes no entries while keys are loaded, for at most `longest`. Upkeep goes on, because it sets the memory budget.
+    fn wait_for_warm_up(&mut self, longest: Duration) {
+        let began = Instant::now();
+        while self.warm_up.is_running()
+            && let Some(left) = longest.checked_sub(began.elapsed())
+        {
+            std::thread::sleep(left.min(UPKEEP_INTERVAL));
+            if self.upkeep_is_due() {
+                self.upkeep();
+            }
+        }
     }
 
     fn dataset(&self) -> &RwLock<Dataset> {
@@ -333,8 +358,10 @@ impl ApplyWorker {
     fn read_ahead_of(&mut self, index: LogIndex) {
         if self.read_ahead.is_due(&self.machine, index)
             && self.read_ahead.read_window(&self.machine)
+            && self.warm_up.is_first_load()
         {
-            while self.loading && self.upkeep() {}
+            self.upkeep();
+            self.wait_for_warm_up(Duration::MAX);
         }
     }
 
@@ -365,8 +392,8 @@ impl ApplyWorker {
         }
     }
 
-    /// Does one slice of background work. Returns false if there was nothing to do.
-    fn upkeep(&mut self) -> bool {
+    /// Does one slice of background work.
+    fn upkeep(&mut self) {
         let mut busy = false;
         let (limit, counted, lacks_some, machine_bytes) = {
             let dataset = self.dataset().read();
@@ -385,11 +412,6 @@ impl ApplyWorker {
             self.last_load = Instant::now();
         }
         let is_disk_slow = self.machine.stats().disk_reads.are_slow();
-        if is_disk_slow && (self.loading || lacks_some) {
-            // Readers would wait for the disk if the load read it under the exclusive lock.
-            let read_ahead = self.dataset().read().read_ahead_of_load(UPKEEP_BUDGET);
-            read_ahead.into_iter().for_each(|read| read());
-        }
         let mut dataset = self.machine.change();
         match dataset.promote(UPKEEP_BUDGET, is_disk_slow) {
             Ok(promoted) => busy |= promoted > 0,
@@ -397,12 +419,6 @@ impl ApplyWorker {
         }
         if reloads {
             dataset.load_again();
-        }
-        if self.loading || lacks_some {
-            match dataset.load_next(UPKEEP_BUDGET) {
-                Ok(more) => busy |= more,
-                Err(error) => fatal("cannot read the kv engine", &error),
-            }
         }
         dataset.set_data_budget(budget);
         let has_new_limit = dataset.set_cache_budget(cache_budget);
@@ -427,6 +443,15 @@ impl ApplyWorker {
             Some(Err(error)) => fatal("cannot read the kv engine", &error),
             None => None,
         };
+        if may_work && (self.warm_up.is_first_load() || lacks_some) {
+            self.warm_up.resume(&dataset);
+        }
+        // Under the lock, so that the thread cannot end between the count and the check.
+        let loads_collections = load.is_some() || !self.loader.is_idle();
+        if may_work {
+            self.warm_up
+                .report(dataset.cold_key_count(), loads_collections);
+        }
         drop(dataset);
         if std::mem::take(&mut self.has_clean) {
             // Drop as much as has come in meanwhile, or memory would grow. Readers get the lock between the slices.
@@ -443,8 +468,7 @@ impl ApplyWorker {
         if !garbage.is_empty() {
             self.hand_over(CheckpointJob::Garbage(garbage));
         }
-        self.loading = self.loading && busy;
-        busy
+        self.has_upkeep = busy;
     }
 
     fn hand_over(&self, job: CheckpointJob) {
@@ -600,6 +624,8 @@ impl ApplyWorker {
         let Some(step) = self.waiting.install.take_if(|_| is_quiet) else {
             return;
         };
+        // It would mix the records of the snapshot with the present ones.
+        self.warm_up.pause();
         let mut result = step.run();
         match step.is_last() {
             false => self.replacing = result.is_ok(),
@@ -621,7 +647,8 @@ impl ApplyWorker {
         drop(place);
         // Readers do not wait for this. It ends before the Peer asks for its next snapshot, which needs the memory.
         checkpoint::free(replaced.into_garbage());
-        (self.loading, self.replacing) = (true, false);
+        self.warm_up.on_opened();
+        self.replacing = false;
         self.next_checkpoint();
         Ok(())
     }
@@ -631,7 +658,7 @@ impl ApplyWorker {
 mod tests {
     use bytes::BytesMut;
     use crossbeam_channel::{Receiver, bounded, unbounded};
-    use keyspace::dataset::DatasetOptions;
+    use keyspace::dataset::{DatasetOptions, Expiry};
     use prost::Message as _;
     use storage::engine::memory::MemoryEngine;
     use storage::engine::reserve::Reserve;
@@ -644,7 +671,13 @@ mod tests {
 
     /// Returns a worker with unsaved changes, and the receiver of its checkpoint jobs.
     fn worker(store: &Arc<ApplyBudget>) -> (ApplyWorker, Receiver<CheckpointJob>) {
-        let engine = MemoryEngine::new();
+        worker_on(MemoryEngine::new(), store)
+    }
+
+    fn worker_on(
+        engine: Arc<MemoryEngine>,
+        store: &Arc<ApplyBudget>,
+    ) -> (ApplyWorker, Receiver<CheckpointJob>) {
         let open: OpenDataset = Arc::new(move |_| {
             Dataset::open(FIRST_REGION, engine.clone(), DatasetOptions::default())
         });
@@ -663,7 +696,8 @@ mod tests {
             ..RaftCmdRequest::default()
         };
         let data = entry.encode_to_vec().into();
-        let applied = machine.apply(&mut machine.change(), LogIndex(1), Term(1), &data, false);
+        let index = machine.dataset().read().checkpoint_index().next();
+        let applied = machine.apply(&mut machine.change(), index, Term(1), &data, false);
         applied.expect("it is executed");
         let (checkpoints, jobs) = unbounded();
         let dir = tempfile::tempdir().expect("a directory");
@@ -680,6 +714,53 @@ mod tests {
         let kv = MemoryEngine::new();
         let worker = ApplyWorker::new(machine, open, link, checkpoints, options, budget, kv);
         (worker, jobs)
+    }
+
+    /// Returns a worker that has just started, with this many keys on disk only.
+    fn restarted_worker(keys: u64) -> ApplyWorker {
+        let engine = MemoryEngine::new();
+        let opened = Dataset::open(FIRST_REGION, engine.clone(), DatasetOptions::default());
+        let mut dataset = opened.expect("an empty data set");
+        let mut txn = dataset.begin(LogIndex(1), Term(1), 0, 0);
+        for key in 0..keys {
+            let set = txn.set_string(&key.to_be_bytes(), b"value", Expiry::Clear);
+            set.expect("the engine works");
+        }
+        drop(txn);
+        let checkpoint = dataset.freeze().expect("keys have changed");
+        checkpoint.run(&*engine).expect("it is written");
+        worker_on(engine, &Arc::default()).0
+    }
+
+    fn keys_to_load(worker: &ApplyWorker) -> u64 {
+        worker.machine.stats().keys_to_load.load(Ordering::Relaxed)
+    }
+
+    #[test]
+    fn one_slice_of_upkeep_is_enough_to_load_all_keys() {
+        let mut worker = restarted_worker(5000);
+        assert_eq!(keys_to_load(&worker), 5000);
+        worker.upkeep();
+        while worker.warm_up.is_running() {
+            std::thread::yield_now();
+        }
+        assert!(!worker.machine.may_be_cold());
+        assert_eq!(worker.dataset().read().stats().resident, 5001);
+        worker.upkeep();
+        assert_eq!(keys_to_load(&worker), 0);
+    }
+
+    #[test]
+    fn no_keys_are_loaded_while_a_snapshot_replaces_the_records() {
+        let mut worker = restarted_worker(10);
+        worker.replacing = true;
+        worker.upkeep();
+        worker.wait_for_warm_up(Duration::MAX);
+        assert_eq!(worker.dataset().read().cold_key_count(), 10);
+        worker.reopen(None).expect("the engine works");
+        worker.upkeep();
+        worker.wait_for_warm_up(Duration::MAX);
+        assert_eq!(worker.dataset().read().cold_key_count(), 0);
     }
 
     #[test]

@@ -30,7 +30,7 @@
 //! | `checkpoint` | the way to the disk: `write_set`, `copies` (of large collections), `cleanup` (of deleted ones), `uploads` (of large strings) |
 //! | | the size of the data there: `disk_usage`; with `memory-only`: `fill` |
 //! | `cold` | keys on disk: `layers` (the newest record), `walk` (SCAN's order), `sweep` (expired keys), `looking_ahead` (before their entry) |
-//! | | their eviction: `victims`; which keys are cold: `residency` |
+//! | | their eviction: `victims`; which keys are cold: `residency`; loading them after a start: `warm_up` |
 //! | | their collections: `part` (under the lock), `loading` (whole, without the lock), `fetching` (a part for one reader) |
 //! | `unlocked` | commands without the lock: `read_snapshot` (long reads), `speculation` and `speculative_results` (long writes) |
 //! | `sharded`, `catalog` | which keys count, and the `export` of moving slots; what all Regions have, such as scripts, users and search indexes |
@@ -107,6 +107,7 @@ pub use cold::part::{
 };
 pub use cold::sweep::{SweepCursor, Swept};
 pub use cold::victims::DiskChooser;
+pub use cold::warm_up::LoadBatch;
 pub use defrag::{DefragCursor, DefragStep};
 pub use format::position::{first_cursor, slot_of_cursor};
 pub use memory::access::set_counting;
@@ -202,7 +203,7 @@ pub struct Dataset {
 
 impl Dataset {
     /// Reads RaftApplyState and the system records of the Region from the kv engine. Its cost does not depend on the
-    /// size of the data set, except for the labels of keys. Keys load when asked for, or by [`Self::load_next`].
+    /// size of the data set, except for the labels of keys. Keys load when asked for, or in batches: see [`Self::next_batch`].
     pub fn open(
         region: RegionId,
         engine: Arc<dyn Engine>,

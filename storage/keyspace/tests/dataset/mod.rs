@@ -23,4 +23,5 @@ mod strings;
 mod support;
 mod upkeep;
 mod uploads;
+mod warm_up;
 mod watch;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use keyspace::dataset::{Expiry, KeyNeed};
+use keyspace::dataset::{Expiry, KeyNeed, LoadBatch};
 use keyspace::types::{Change, Edit, Encoding, Kind, Limits, StringValue};
 use proptest::prelude::*;
 use storage::ids::DbIndex;
@@ -81,6 +81,8 @@ struct World {
     model: Model,
     under_way: Option<(keyspace::dataset::Checkpoint, Model)>,
     durable: Model,
+    /// The batch of keys that is being loaded, and whether it is read.
+    batch: Option<(LoadBatch, bool)>,
 }
 
 /// Some keys share a hash tag, one is long.
@@ -113,6 +115,7 @@ impl World {
             model: Model::default(),
             under_way: None,
             durable: Model::default(),
+            batch: None,
         }
     }
 
@@ -534,6 +537,18 @@ impl World {
             Op::LoadNext { budget } => {
                 self.bench.dataset.load_next(budget).unwrap();
             }
+            Op::LoadStep { budget } => match self.batch.take() {
+                None => {
+                    self.bench.dataset.load_again();
+                    let batch = self.bench.dataset.next_batch(budget).unwrap();
+                    self.batch = batch.map(|batch| (batch, false));
+                }
+                Some((mut batch, false)) => {
+                    batch.read().unwrap();
+                    self.batch = Some((batch, true));
+                }
+                Some((mut batch, true)) => self.bench.dataset.install_batch(&mut batch).unwrap(),
+            },
             Op::Promote => {
                 self.bench.dataset.promote(8, false).unwrap();
             }
@@ -778,7 +793,7 @@ proptest! {
             World::new(Bench::memory().raised()),
         );
         for op in &ops {
-            let own = matches!(op, Op::DropCold { .. } | Op::DropAll | Op::LoadNext { .. } | Op::Promote | Op::Defragment { .. } | Op::Get { .. });
+            let own = matches!(op, Op::DropCold { .. } | Op::DropAll | Op::LoadNext { .. } | Op::LoadStep { .. } | Op::Promote | Op::Defragment { .. } | Op::Get { .. });
             if matches!(op, Op::Reopen | Op::DeleteExpired) {
                 continue;
             }

@@ -13,10 +13,10 @@ use storage::ids::{DbIndex, FIRST_REGION};
 use super::support::Bench;
 
 /// Counts the reads of another engine.
-struct Counting {
+pub(super) struct Counting {
     inner: Arc<MemoryEngine>,
-    gets: AtomicU64,
-    scan_starts: Mutex<Vec<Vec<u8>>>,
+    pub(super) gets: AtomicU64,
+    pub(super) scan_starts: Mutex<Vec<Vec<u8>>>,
 }
 
 impl Reader for Counting {
@@ -65,7 +65,7 @@ impl Engine for Counting {
     }
 }
 
-fn counting() -> (Bench, Arc<Counting>) {
+pub(super) fn counting() -> (Bench, Arc<Counting>) {
     let engine = Arc::new(Counting {
         inner: MemoryEngine::new(),
         gets: AtomicU64::new(0),

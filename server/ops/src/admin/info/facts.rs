@@ -210,6 +210,8 @@ pub struct CounterFacts {
     pub error_replies: u64,
     pub lazyfree_pending_objects: u64,
     pub lazyfreed_objects: u64,
+    /// Keys that are only on disk, while the node loads its keys after a start.
+    pub keys_to_load: u64,
     /// Refused logins, commands, keys, channels and databases.
     pub acl_denials: [u64; 5],
     pub follower_reads: u64,

@@ -205,6 +205,7 @@ fn counters(shared: &Shared, data: &DatasetStats, commands_processed: u64) -> Co
         error_replies: counters.error_replies.load(Ordering::Relaxed) + errors_in_scripts,
         lazyfree_pending_objects: data.garbage + stats.objects_to_free.load(Ordering::Acquire),
         lazyfreed_objects: stats.objects_freed.load(Ordering::Relaxed),
+        keys_to_load: stats.keys_to_load.load(Ordering::Relaxed),
         acl_denials: shared.store.users.log.totals(),
         follower_reads: counters.follower_reads.load(Ordering::Relaxed),
         follower_read_backoffs: counters.follower_read_backoffs.load(Ordering::Relaxed),

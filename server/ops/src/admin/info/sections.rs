@@ -182,6 +182,7 @@ fn memory(facts: &InfoFacts, text: &mut Text) {
     );
     text.field("lazyfreed_objects", facts.counters.lazyfreed_objects);
     text.field("keys_in_memory", facts.data.resident);
+    text.field("keys_to_load", facts.counters.keys_to_load);
     text.field("block_cache_size", facts.settings.block_cache_size_bytes);
     text.bytes("maxdisk", facts.settings.maxdisk_bytes);
     if facts.settings.maxdisk_bytes > 0 {

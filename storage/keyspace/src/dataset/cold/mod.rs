@@ -16,6 +16,7 @@ pub(super) mod snapshot;
 pub(super) mod sweep;
 pub(super) mod victims;
 pub(super) mod walk;
+pub(super) mod warm_up;
 
 use storage::Result;
 use storage::ids::{ALL_DB_COUNT, SLOT_COUNT};
@@ -27,7 +28,7 @@ use super::memory::access::Access;
 use super::memory::collection::LargeValue;
 use super::memory::entry::{BoxedValue, Entry, Flat};
 use layers::Layers;
-use part::LOADED_MAX_ELEMENTS;
+use part::{ElementReader, LOADED_MAX_ELEMENTS};
 
 /// One call stops when it has loaded or swept this much. It holds the lock, and one record may stand for thousands of elements.
 const SLICE_BYTES: u64 = 256 << 10;
@@ -77,6 +78,27 @@ impl DiskPosition {
         };
         Self { slot, db, hash: 0 }
     }
+}
+
+/// The entry of a flat value, from its whole record.
+fn flat_entry(key: &[u8], stored: &Stored, now_ms: u64) -> Entry {
+    let parts = Flat {
+        value: &stored.payload,
+        kind: stored.kind,
+        encoding: stored.encoding,
+        expire_at_ms: stored.expire_at_ms,
+    };
+    Entry::flat(key, parts, Access::new(now_ms))
+}
+
+/// Reads all elements of the large collection whose own record is `stored`.
+fn load_elements(reader: &ElementReader<'_>, stored: &Stored) -> Result<LargeValue> {
+    let object = LargeValue::load(stored.kind, stored.meta()?, &mut reader.elements_from(0))?;
+    debug_assert!(
+        stored.size().is_none_or(|size| object.size() == Some(size)),
+        "the record has the size of the elements"
+    );
+    Ok(object)
 }
 
 impl Dataset {
@@ -166,16 +188,13 @@ impl Dataset {
             self.install_large((at, key), place, object, stored.expire_at_ms);
             return Ok(());
         }
-        let parts = Flat {
-            value: &stored.payload,
-            kind: stored.kind,
-            encoding: stored.encoding,
-            expire_at_ms: stored.expire_at_ms,
-        };
-        let entry = Entry::flat(key, parts, Access::new(self.now_ms()));
+        self.install_flat(db, at, flat_entry(key, stored, self.now_ms()));
+        Ok(())
+    }
+
+    fn install_flat(&mut self, db: PhysicalDb, at: Position, entry: Entry) {
         self.database_mut(db).insert(at, entry);
         self.counters.loads += 1;
-        Ok(())
     }
 
     /// Takes a large collection into memory after its elements were read.
@@ -203,14 +222,8 @@ impl Dataset {
         slot: u16,
         stored: &Stored,
     ) -> Result<(ElementPlace, LargeValue)> {
-        let (place, meta) = stored.elements(db, slot)?;
-        let reader = self.reader(place, stored);
-        let object = LargeValue::load(stored.kind, meta, &mut reader.elements_from(0))?;
-        debug_assert!(
-            stored.size().is_none_or(|size| object.size() == Some(size)),
-            "the record has the size of the elements"
-        );
-        Ok((place, object))
+        let (place, _) = stored.elements(db, slot)?;
+        Ok((place, load_elements(&self.reader(place, stored), stored)?))
     }
 
     /// Loads a record that no client waits for. If that would take long, it is left to the loader thread.

@@ -1,38 +1,22 @@
-//! Which objects are in memory: loads keys after the start, and drops unused objects when memory is full.
+//! Which objects are in memory: drops unused objects when memory is full.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
-use storage::ids::{ALL_DB_COUNT, LogIndex, SLOT_COUNT};
-use storage::{Error, Result, keys};
+use storage::ids::{ALL_DB_COUNT, LogIndex};
 
 use super::loading::PendingLoads;
 use super::promotion::Promotions;
 use super::schedule::first_expiry_of_entry_ms;
-use super::{DiskPosition, SLICE_BYTES};
+use super::warm_up::WarmUp;
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
-use crate::dataset::format::record::{self, ParsedKey, PhysicalDb, RecordKey, Stored};
+use crate::dataset::format::record::{PhysicalDb, RecordKey};
 use crate::dataset::memory::databases::Databases;
 use crate::dataset::memory::entry::Entry;
 use crate::dataset::memory::slots::SlotTable;
-
-/// The idle time given to keys that are loaded from the disk after a start. Any key that was used since is worth more.
-const UNKNOWN_IDLE_MS: u64 = 3_600_000;
 
 /// The size of a sample of objects, of which the less used half is dropped. A larger sample chooses better and costs more.
 const SAMPLE_ENTRIES: usize = 256;
 /// The most entries checked per object to be dropped. Most entries may be in the write set, and one call must not take long.
 const CHECKS_PER_DROP: usize = 32;
-
-/// The progress of loading keys after the start.
-#[derive(Default)]
-struct WarmUp {
-    next: DiskPosition,
-    done: bool,
-    /// Set once objects were dropped, except in a cache in memory. Loading more would read the whole disk, and push out keys in use.
-    has_filled_memory: bool,
-}
 
 /// Where sampling for drops resumes. It moves over the slots of one database after another.
 #[derive(Default)]
@@ -44,22 +28,21 @@ struct Hand {
 /// What is loaded next, and what is dropped next.
 #[derive(Default)]
 pub(crate) struct Residency {
-    warm_up: WarmUp,
+    pub(super) warm_up: WarmUp,
     hand: Hand,
     pub(crate) promotions: Promotions,
     pub(crate) loads: PendingLoads,
 }
 
 impl Residency {
-    /// Called when the memory limit has grown.
+    /// Begins a new pass over the records, as when the memory limit has grown.
     pub(crate) fn restart_warm_up(&mut self) {
         self.warm_up = WarmUp::default();
     }
 
     /// Called when memory is full. From now on only keys that are used are loaded.
     fn end_warm_up(&mut self) {
-        if !self.warm_up.has_filled_memory {
-            (self.warm_up.has_filled_memory, self.warm_up.done) = (true, true);
+        if self.warm_up.end() {
             self.loads.forget_due();
         }
     }
@@ -97,127 +80,6 @@ impl Residency {
 }
 
 impl Dataset {
-    /// Returns a job that brings the records for the next [`Self::load_next`] into the caches. Run it without the lock.
-    pub fn read_ahead_of_load(&self, budget: usize) -> Option<impl FnOnce() + use<>> {
-        let warm_up = &self.residency.warm_up;
-        let from = (!warm_up.done).then(|| self.next_incomplete(warm_up.next))??;
-        let start = record::prefix(PhysicalDb(from.db), from.position());
-        let (engine, (_, end)) = (Arc::clone(&self.engine), keys::data_records(0, SLOT_COUNT));
-        self.has_room_to_load().then_some(move || {
-            let mut bytes = 0;
-            // After an error, the load meets the same error.
-            for (key, value) in engine
-                .scan(&start, &end)
-                .take(budget + 1)
-                .map_while(Result::ok)
-            {
-                bytes += (key.len() + value.len()) as u64;
-                if bytes > SLICE_BYTES {
-                    break;
-                }
-            }
-        })
-    }
-
-    /// Loads about `budget` further records after [`Dataset::open`], in disk order, and fewer if they are large. Returns false when nothing
-    /// is left to load, or memory is full.
-    pub fn load_next(&mut self, budget: usize) -> Result<bool> {
-        if self.residency.warm_up.done || !self.has_room_to_load() {
-            return Ok(false);
-        }
-        let (mut seen, end_bytes) = (0, self.data_bytes() + SLICE_BYTES);
-        while seen < budget && self.data_bytes() < end_bytes {
-            let Some(from) = self.next_incomplete(self.residency.warm_up.next) else {
-                self.residency.warm_up.done = true;
-                return Ok(false);
-            };
-            seen += self.load_from(from, budget - seen, end_bytes)?.max(1);
-        }
-        Ok(true)
-    }
-
-    /// Loads up to `budget` records from `from` on, and notes where to go on. Stops at a complete slot, or when the data takes `end_bytes`.
-    fn load_from(&mut self, from: DiskPosition, budget: usize, end_bytes: u64) -> Result<usize> {
-        let engine = Arc::clone(&self.engine);
-        let start = record::prefix(PhysicalDb(from.db), from.position());
-        let (_, end) = keys::data_records(0, SLOT_COUNT);
-        let mut seen = 0;
-        // The first record may be an element whose key is not on disk yet, such as a chunk of an upload.
-        self.residency.warm_up.next = from;
-        for pair in engine.scan(&start, &end) {
-            let (key, value) = pair?;
-            let ParsedKey::Meta { db, position, rest } = record::parse_key(&key)? else {
-                // Elements come after all keys of their slot and database, and are read with their keys.
-                self.residency.warm_up.next = self.residency.warm_up.next.next_database();
-                return Ok(seen);
-            };
-            let place = DiskPosition::of(db, position);
-            let resumed = place != self.residency.warm_up.next;
-            self.residency.warm_up.next = place;
-            // Keys with the same position are loaded together, or the next call would not know where to resume.
-            if resumed
-                && (seen >= budget
-                    || self.data_bytes() >= end_bytes
-                    || (db.0 < ALL_DB_COUNT && self.database(db).is_complete(place.slot)))
-            {
-                return Ok(seen);
-            }
-            // Large records take long even if they are not loaded.
-            seen += 1 + (value.len() >> 10);
-            self.load_record(db, position, rest, &value)?;
-        }
-        self.residency.warm_up.next = DiskPosition::END;
-        Ok(seen)
-    }
-
-    fn load_record(
-        &mut self,
-        db: PhysicalDb,
-        at: Position,
-        rest: &[u8],
-        value: &Bytes,
-    ) -> Result<()> {
-        if db.0 >= ALL_DB_COUNT {
-            return Err(Error::corrupt("record key", format!("database {}", db.0)));
-        }
-        let stored = Stored::decode(value)?;
-        let key = stored.long_key.as_deref().unwrap_or(rest);
-        if self.database(db).hides(&stored) || self.database(db).find(at, key).is_some() {
-            return Ok(());
-        }
-        if self.is_pending(db, &RecordKey::new(&self.hasher, db, at, key)) {
-            // This record is outdated: the key was deleted, or a part of it was changed, as by the entries that a start replays.
-            return match self.read_if_cold(db, at, key)? {
-                Some(newest) => self.load_now_or_later(db, at, key, &newest),
-                None => Ok(()),
-            };
-        }
-        if !self.owns(at.slot) && !stored.encoding.is_flat() {
-            self.moving.arrived.insert((db, key.into()));
-            return Ok(());
-        }
-        let mut whole = stored.clone();
-        whole.attach(&*self.engine, || {
-            RecordKey::new(&self.hasher, db, at, key).to_vec()
-        })?;
-        self.load_now_or_later(db, at, key, &whole)?;
-        if self.capacity.is_memory_cache()
-            && let Some(entry) = self.database(db).find(at, key)
-        {
-            entry
-                .access()
-                .pretend(self.now_ms(), Some(UNKNOWN_IDLE_MS), None);
-        }
-        Ok(())
-    }
-
-    /// Lets [`Self::load_next`] begin again, if it has come to the end.
-    pub fn load_again(&mut self) {
-        if self.residency.warm_up.done {
-            self.residency.warm_up = WarmUp::default();
-        }
-    }
-
     /// Drops up to `budget` objects from memory while it exceeds its limit, and returns how many. It picks long-unused objects that are
     /// saved on disk. Commands see no difference.
     pub fn drop_cold(&mut self, budget: usize) -> usize {

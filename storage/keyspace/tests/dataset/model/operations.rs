@@ -116,6 +116,10 @@ pub(super) enum Op {
     LoadNext {
         budget: usize,
     },
+    /// The next step of a batch: choosing, reading or inserting it.
+    LoadStep {
+        budget: usize,
+    },
     Promote,
     /// Moves every allocation whose number in the pass is a multiple of `nth`.
     Defragment {
@@ -174,6 +178,7 @@ pub(super) fn op() -> impl Strategy<Value = Op> {
         2 => (0..20_000u64).prop_map(|maxmemory| Op::DropCold { maxmemory }),
         1 => Just(Op::DropAll),
         2 => (1..20usize).prop_map(|budget| Op::LoadNext { budget }),
+        6 => (1..20usize).prop_map(|budget| Op::LoadStep { budget }),
         1 => Just(Op::Promote),
         2 => (1..4u64).prop_map(|nth| Op::Defragment { nth }),
         1 => Just(Op::CleanUp),
