@@ -130,7 +130,7 @@ def test_a_single_node_is_restored_from_a_bucket_and_moves_into_three(release: R
     assert release.ask("APPEND", "greeting", "!") == 6
     assert three.ask("REPLICAOF", "tinykv", 6379) == "OK"
     until("the copy runs", lambda: "up" in three.info("master_link_status"))
-    assert three.ask("RAFT.SWITCH") == "OK"
+    assert three.ask("RAFT.SWITCH", "SKIP-USERS") == "OK"
     assert three.ask("APPEND", "greeting", "!") == 7
 
 

@@ -25,7 +25,8 @@ pub fn redacted<'a>(name: &str, args: &[&'a [u8]]) -> impl Iterator<Item = &'a [
     })
 }
 
-fn is_secret_directive(name: &[u8]) -> bool {
+/// Whether the value of the directive with this name or alias is a secret.
+pub fn is_secret_directive(name: &[u8]) -> bool {
     let name = String::from_utf8_lossy(name);
     directives::with_inert().any(|row| row.is_secret && row.is_named(&name))
 }

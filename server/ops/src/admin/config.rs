@@ -5,7 +5,7 @@ use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::glob;
 use commands::spec::Flags;
-use node::services::{AdminCall, AdminCommand, overrides};
+use node::services::{AdminCall, AdminCommand, overrides, users};
 use os::logging::list;
 use resp::Writer;
 
@@ -18,7 +18,7 @@ const OPERATORS: Flags = ANY_TIME.with(Flags::ADMIN).with(Flags::NOSCRIPT);
 pub static COMMANDS: &[AdminCommand] =
     &[
         row("config", -2, |call| subcommand_now(call, config_help)).subcommands(&[
-            row("config|get", -3, |call| subcommand_now(call, config_get)).flags(OPERATORS),
+            row("config|get", -3, |call| Box::pin(config_get(call))).flags(OPERATORS),
             row("config|set", -4, |call| Box::pin(set_with_users(call))).flags(OPERATORS),
             row("config|resetstat", 2, |call| {
                 subcommand_now(call, config_resetstat)
@@ -33,8 +33,8 @@ pub static COMMANDS: &[AdminCommand] =
     ];
 
 /// CONFIG GET pattern [pattern ...]
-fn config_get(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    let patterns = args.rest();
+async fn config_get(call: AdminCall) -> CommandResult<bytes::BytesMut> {
+    let patterns = &call.args[2..];
     let lower = patterns
         .iter()
         .map(|pattern| pattern.to_ascii_lowercase())
@@ -43,16 +43,18 @@ fn config_get(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Co
         .iter()
         .filter_map(|name| std::str::from_utf8(name).ok())
         .collect::<Vec<_>>();
-    let found = call.shared.store.config.get(&exact, |name| {
+    let mut found = call.shared.store.config.get(&exact, |name| {
         lower
             .iter()
             .any(|pattern| glob::matches(pattern, name.as_bytes()))
     });
-    out.map(found.len());
-    for (name, value) in found {
-        out.field(name).bulk(value.as_bytes());
-    }
-    Ok(())
+    users::withhold_secrets(&call, &exact, &mut found).await?;
+    answer::encode(&call, |out| {
+        out.map(found.len());
+        for (name, value) in &found {
+            out.field(name).bulk(value.as_bytes());
+        }
+    })
 }
 
 /// CONFIG SET. As in Redis, `requirepass` replaces all passwords of the user `default`, which may be replicated.
@@ -61,6 +63,10 @@ async fn set_with_users(call: AdminCall) -> CommandResult<bytes::BytesMut> {
     let rows =
         Vec::from_iter(names.filter_map(|name| directives::lookup(str::from_utf8(name).ok()?)));
     let sets_password = rows.iter().any(|row| row.name == "requirepass");
+    if sets_password {
+        // Without a leader, the password would change on this node alone.
+        users::confirm_caller(&call).await?;
+    }
     let shared = std::sync::Arc::clone(&call.shared);
     let reply = overrides::config_set(&shared, &rows, || subcommand_now(call, config_set)).await?;
     // The new settings may ask for more key events.

@@ -154,6 +154,11 @@ fn a_deleted_user_gets_no_secret_from_a_node_that_has_missed_its_deletion() {
         (say(operator, "ACL SETUSER fired on >1 ~* +@all") == "OK").then_some(())
     });
     let fired = &mut login(&cluster.nodes[2], "fired 1");
+    until("a confirmed user sees secrets", || {
+        let values = fired.lines(&["CONFIG", "GET", "*"]).concat();
+        assert!(!values.contains(CLUSTER_SECRET));
+        values.contains("hidden").then_some(())
+    });
     assert_eq!(say(fired, "SET other 1"), "OK");
     cluster.wait_until_all_have_everything();
     cluster.nodes[2].kill();
@@ -167,7 +172,10 @@ fn a_deleted_user_gets_no_secret_from_a_node_that_has_missed_its_deletion() {
     until("it knows the user", || {
         (say(fired, "AUTH fired 1") == "OK").then_some(())
     });
+    let values = fired.lines(&["CONFIG", "GET", "*"]).concat();
+    assert!(values.contains("maxmemory") && !values.contains("hidden"));
     for (command, error) in [
+        ("CONFIG GET masterauth", "CLUSTERDOWN"),
         ("ACL LIST", "CLUSTERDOWN"),
         ("ACL GETUSER default", "CLUSTERDOWN"),
         (

@@ -20,6 +20,7 @@
 //! a majority stores the commit index.
 
 pub mod files;
+mod secrets;
 mod start;
 
 use std::cell::OnceCell;
@@ -36,8 +37,9 @@ use storage::proto::command::{Request, UsersAction, UsersMessage};
 use storage::proto::store::Pause;
 use tokio::time::{Instant, sleep, timeout};
 
+pub use self::secrets::{confirm_caller, withhold_secrets};
 pub use self::start::seed;
-use super::{AdminCall, Shared, clients};
+use super::{Shared, clients};
 use crate::region::failure::{AGAIN, Failure};
 use crate::route::Target;
 use crate::rpc::Fallback;
@@ -152,29 +154,6 @@ pub async fn confirm(shared: &Shared) -> CommandResult {
     let attempt = |leader| fetch(shared, leader);
     let confirmed = shared.regions.retry_at_leader(&root, attempt).await;
     confirmed.or_else(|failure| ensure_bootstrapped(shared).and(Err(failure.into())))
-}
-
-/// Fails unless the caller's permissions are current. Call it before revealing a secret: a user that was deleted while this node was down or
-/// partitioned can still log in here.
-pub async fn confirm_caller(call: &AdminCall) -> CommandResult {
-    if !make_current(&call.shared).await && confirm(&call.shared).await.is_err() {
-        return Err(CommandError::reply(
-            "CLUSTERDOWN this node cannot confirm your permissions without a leader, and this command needs that. Try another node",
-        ));
-    }
-    match is_unchanged(call) {
-        true => Ok(()),
-        false => Err(CommandError::reply("TRYAGAIN your user has just changed")),
-    }
-}
-
-/// Like [`confirm_caller`], but does not wait through an election.
-pub async fn is_caller_confirmed(call: &AdminCall) -> bool {
-    make_current(&call.shared).await && is_unchanged(call)
-}
-
-fn is_unchanged(call: &AdminCall) -> bool {
-    call.shared.store.users.newest().successor(&call.login) == Some(&call.login)
 }
 
 /// Fails while this node is not part of a cluster. The error tells the operator what to do.
