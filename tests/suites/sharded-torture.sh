@@ -13,10 +13,10 @@ begin_tests
 TORTURE=(trials torture --sharded --seed "${2:-2}")
 # With --busy, because other suites run beside this one.
 MATRIX=(trials torture matrix --sharded --busy --patience 60 --seed "${2:-2}")
-if short_form "most cycles and cases: 4 cycles instead of 12, and one kill during moves"; then
+if short_form "most cycles and cases: 4 cycles instead of 12, no large collections, and one kill during moves"; then
     "${TORTURE[@]}" --placed --nodes 5 --root-voters 3 --cycles "${1:-4}" || fail "in the cycles of a placed cluster, see above"
     "${TORTURE[@]}" --cycles "${1:-4}" || fail "in the cycles, see above"
-    "${TORTURE[@]}" --memory-only --cycles "${1:-4}" || fail "with memory-only, see above"
+    "${TORTURE[@]}" --memory-only --no-collections --cycles "${1:-4}" || fail "with memory-only, see above"
     "${MATRIX[@]}" {queues,pubsub,events,tracking,watch,backups}/kill/leader || fail "in the matrix, see above"
 else
     "${TORTURE[@]}" --cycles "${1:-12}" || fail "in the cycles, see above"

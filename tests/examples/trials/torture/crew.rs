@@ -1,4 +1,4 @@
-//! Clients on threads of their own. Each keeps to one node, and connects again when its connection breaks.
+//! Clients on threads of their own. Most keep to one node. Each connects again when its connection breaks.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -46,6 +46,15 @@ impl Crew {
         self.start(move |stage| stage.connect(place).ok(), work);
     }
 
+    /// The same for a client that takes the next node for each connection.
+    pub(crate) fn anywhere(
+        &mut self,
+        work: impl FnMut(&mut Line<'_>) -> io::Result<()> + Send + 'static,
+    ) {
+        let mut places = (0..self.stage.setting.places).cycle();
+        self.start(move |stage| stage.connect(places.next()?).ok(), work);
+    }
+
     /// The same for a server outside the cluster.
     pub(crate) fn at_port(
         &mut self,
@@ -57,7 +66,7 @@ impl Crew {
 
     fn start(
         &mut self,
-        connect: impl Fn(&Stage) -> Option<Client> + Send + 'static,
+        mut connect: impl FnMut(&Stage) -> Option<Client> + Send + 'static,
         mut work: impl FnMut(&mut Line<'_>) -> io::Result<()> + Send + 'static,
     ) {
         let (stage, stop) = (Arc::clone(&self.stage), Arc::clone(&self.stop));

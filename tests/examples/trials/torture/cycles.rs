@@ -21,7 +21,7 @@ use crate::torture::load::{Clients, Habits, Seen};
 use crate::torture::network::Network;
 use crate::torture::nodes::{FreePorts, Nodes};
 use crate::torture::stage::{Health, Setting, Stage, Terms};
-use crate::torture::workloads::{Phase, Workload, locks, messages, queues};
+use crate::torture::workloads::{Phase, Workload, collections, locks, messages, queues};
 use crate::torture::{check, reported, shards, transactions};
 
 /// Clients whose histories are judged, and writers of many keys beside them.
@@ -72,9 +72,13 @@ pub(crate) struct Options {
     /// Only this many nodes of a placed cluster vote in the Root.
     #[arg(long, requires = "placed")]
     root_voters: Option<u32>,
-    /// The nodes run with `memory-only yes`. One node is killed in a cycle at most, and others stop cleanly instead.
+    /// The nodes run with `memory-only yes`. One node is killed in a cycle at most, and others stop cleanly instead. A client also
+    /// changes large collections.
     #[arg(long)]
     memory_only: bool,
+    /// Leaves out the large collections. They make slot moves slow in an unoptimised server.
+    #[arg(long, requires = "memory_only")]
+    no_collections: bool,
 }
 
 impl Options {
@@ -99,7 +103,7 @@ struct Totals {
     scripts: u64,
     /// Acknowledged transactions that have written to two logs.
     transactions: u64,
-    /// What the checkers of queues, messages and locks have counted.
+    /// What the checkers of queues, messages, locks and large collections have counted.
     counts: BTreeMap<&'static str, usize>,
 }
 
@@ -131,6 +135,7 @@ pub(crate) fn run(options: &Options, dir: &Path) -> Result<(), String> {
         watch: !options.ignore_watch,
         stale_reads: options.stale_reads,
         sharded: options.sharded,
+        collections: options.memory_only && !options.no_collections,
     };
     let digest_every = match options.sharded {
         true => SHARDED_DIGEST_EVERY,
@@ -189,6 +194,8 @@ fn cycle(
         messages::start_plain(&stage),
         locks::start(&stage)?,
     ];
+    let collections = habits.collections.then(|| collections::start(&stage));
+    let collections = collections.transpose()?;
     wait_for(&clients, 100, "operations before the faults");
     let mut faults = Fault::draw(random, network);
     faults.splice(..0, Fault::beside(number).filter(|_| habits.sharded));
@@ -222,6 +229,11 @@ fn cycle(
     }
     for workload in workloads {
         totals.judge(workload)?;
+    }
+    if let Some(collections) = collections {
+        // A node that still lacks its keys would let the leader answer.
+        nodes.wait_for_memory_only();
+        totals.judge(collections)?;
     }
     verdict.check(&mut client);
     totals.add(faults, seen, verdict.acknowledged());
@@ -344,7 +356,7 @@ impl Totals {
             "transactions that wrote to two slots, in serializable histories: {}",
             self.transactions
         );
-        println!("workers, subscribers and locks: {:?}", self.counts);
+        println!("other workloads: {:?}", self.counts);
         println!("errors that clients saw: {:?}", self.errors);
     }
 

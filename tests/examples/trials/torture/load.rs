@@ -77,6 +77,8 @@ pub(crate) struct Habits {
     pub(crate) stale_reads: bool,
     /// Whether the cluster is sharded.
     pub(crate) sharded: bool,
+    /// Whether another client changes large collections.
+    pub(crate) collections: bool,
 }
 
 impl Habits {

@@ -5,6 +5,7 @@
 
 mod backups;
 mod cache;
+pub(crate) mod collections;
 mod link;
 pub(crate) mod locks;
 pub(crate) mod messages;
