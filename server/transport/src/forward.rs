@@ -185,8 +185,11 @@ impl ForwardLink {
     }
 
     /// Sends a blocked client's request and waits for its answer. Once the request is sent, there is no timeout.
-    pub(crate) async fn forward_waiting(&self, request: Request) -> ForwardResult {
-        self.send(request, true).await
+    pub(crate) fn forward_waiting(
+        &self,
+        request: Request,
+    ) -> impl Future<Output = ForwardResult> + use<> {
+        self.send(request, true)
     }
 
     /// [`Self::forward`] on an I/O thread. Requests of one event-loop turn share a packet, and the answers in a packet share a wake-up.
@@ -202,11 +205,12 @@ impl ForwardLink {
         answer
     }
 
-    async fn send(&self, request: Request, waits: bool) -> ForwardResult {
+    /// No `async fn`, whose future would keep room for the request.
+    fn send(&self, request: Request, waits: bool) -> impl Future<Output = ForwardResult> + use<> {
         let (reply, answered) = oneshot::channel();
         self.enqueue(request, Reply::Channel(reply), waits);
         self.wake.notify_one();
-        answered.await.unwrap_or(Err(ForwardError::Unknown))
+        async { answered.await.unwrap_or(Err(ForwardError::Unknown)) }
     }
 
     /// Queues a request, or fails it at once.

@@ -452,10 +452,16 @@ impl Transport {
             .is_some_and(|links| links.forward.is_silent())
     }
 
-    /// [`Self::forward`] for a blocked client: the answer may take any time.
-    pub async fn forward_waiting(&self, to: StoreId, request: Request) -> ForwardResult {
-        let links = self.links_to(to).ok_or(ForwardError::NotSent)?;
-        links.forward.forward_waiting(request).await
+    /// [`Self::forward`] for a blocked client: the request is sent at once, and the answer may take any time.
+    pub fn forward_waiting(
+        &self,
+        to: StoreId,
+        request: Request,
+    ) -> impl Future<Output = ForwardResult> + use<> {
+        let answer = self
+            .links_to(to)
+            .map(|links| links.forward.forward_waiting(request));
+        async { answer.ok_or(ForwardError::NotSent)?.await }
     }
 
     /// Exchanges standings with the node at the address of `store`, whichever cluster it belongs to. `None` if that fails.

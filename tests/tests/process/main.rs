@@ -86,5 +86,6 @@ mod users;
 mod uses;
 mod valkey_users;
 mod vector_sets;
+mod waiting_memory;
 
 use modules as _;

@@ -6,17 +6,21 @@
 //! |---|---|
 //! | the node stops | is answered before the connection closes |
 //! | the client hangs up, is killed, or loses its user | is put back |
+//!
+//! Thousands of clients may wait, and each holds a future that is as large as its largest step. So every step but the wait itself is boxed.
 
 use std::cell::{Cell, OnceCell};
 use std::future::poll_fn;
 use std::io;
 use std::net::Shutdown;
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::session::{ReplyMode, Session};
 use bytes::{Bytes, BytesMut};
+use futures_util::future::LocalBoxFuture;
 use os::system::{has_hung_up, was_reset};
 use resp::Writer;
 use socket2::SockRef;
@@ -56,7 +60,7 @@ enum Ending {
 
 impl<'c> PipelineRunner<'c> {
     /// Runs a command that may wait.
-    pub(super) async fn run_blocking(&mut self, at: usize, first: Passed<'_, 'c>) {
+    pub(super) async fn run_blocking(&mut self, at: usize, first: &Passed<'_, 'c>) {
         let shared = self.shared;
         let (mark, id) = (self.out.len(), first.entry.id);
         let client = Arc::clone(&self.session.client);
@@ -75,8 +79,8 @@ impl<'c> PipelineRunner<'c> {
                 ending: Cell::new(None),
                 final_read: &final_read,
             };
-            let outcome = waits.wait_beside(self.stream, &first).await;
-            match waits.settle(self.stream, &first, outcome).await {
+            let outcome = waits.wait_beside(self.stream, first).await;
+            match waits.settle(self.stream, first, outcome).await {
                 WaitCleanup::Answer(outcome) => {
                     outcome.map(|reply| reply.ok_or(client.blocked.has_error()))
                 }
@@ -88,9 +92,8 @@ impl<'c> PipelineRunner<'c> {
             }
         };
         let answered = match (answered, final_read.get()) {
-            (Ok(Err(false)), Some(batch)) if revoked(shared, self.session, &first).is_none() => {
-                let read = shared.regions.run(batch, self.session.reads());
-                Box::pin(read).await.map(Ok)
+            (Ok(Err(false)), Some(batch)) if revoked(shared, self.session, first).is_none() => {
+                read(shared, self.session, batch).await.map(Ok)
             }
             (answered, _) => answered,
         };
@@ -101,7 +104,7 @@ impl<'c> PipelineRunner<'c> {
                 self.out.extend_from_slice(&response.replies);
                 times = response.times;
             }
-            Ok(Err(false)) => match revoked(shared, self.session, &first) {
+            Ok(Err(false)) => match revoked(shared, self.session, first) {
                 Some(error) => {
                     users::follow(shared, self.session, false);
                     return self.refuse(&first.args, &error);
@@ -125,6 +128,15 @@ impl<'c> PipelineRunner<'c> {
     }
 }
 
+/// Runs a read without waiting for data.
+fn read<'r>(
+    shared: &'r Shared,
+    session: &Session,
+    batch: &'r CommandBatch,
+) -> LocalBoxFuture<'r, Result<RaftCmdResponse, Failure>> {
+    Box::pin(shared.regions.run(batch, session.reads()))
+}
+
 /// The reply; `None` if nothing came in time.
 type BlockingResult = Result<Option<RaftCmdResponse>, Failure>;
 
@@ -144,7 +156,7 @@ struct WaitingConnection<'w> {
     session: &'w Session,
     ending: Cell<Option<Ending>>,
     /// For a read with a [cursor](commands::waiting::ReadCursor): the read that replaces the null reply.
-    final_read: &'w OnceCell<CommandBatch>,
+    final_read: &'w OnceCell<Box<CommandBatch>>,
 }
 
 impl WaitingConnection<'_> {
@@ -168,7 +180,7 @@ impl WaitingConnection<'_> {
                 () = until(|| !self.follow_users(first)) => break Ending::Abruptly,
                 () = until_deliverable(self.shared, client, self.session.subscriptions.arrived()) => tokio::select! {
                     biased;
-                    delivered = self.deliver(stream) => if delivered.is_err() {
+                    delivered = Box::pin(self.deliver(stream)) => if delivered.is_err() {
                         break Ending::Abruptly;
                     },
                     _ = client.until_done() => break Ending::Abruptly,
@@ -201,7 +213,7 @@ impl WaitingConnection<'_> {
             return Ending::Gracefully;
         }
         // If the command is served meanwhile, the client stays.
-        sleep(CLOSE_AFTER).await;
+        Box::pin(sleep(CLOSE_AFTER)).await;
         let client = &self.session.client;
         let (id, address) = (client.id, &client.address.remote);
         tracing::warn!(
@@ -220,7 +232,7 @@ impl WaitingConnection<'_> {
         let (client, ending) = (&self.session.client, self.ending.get());
         if matches!(outcome, Ok(None)) && self.session.login.version() > 0 {
             // The leader may have ended the wait because of a change that has not reached this node yet.
-            users::try_confirm(self.shared).await;
+            Box::pin(users::try_confirm(self.shared)).await;
         }
         let is_closed = ending == Some(Ending::Abruptly)
             || client.is_killed()
@@ -245,7 +257,7 @@ impl WaitingConnection<'_> {
             return WaitCleanup::Sent(response.replies.len());
         }
         let taken = BatchBuilder::one(first.call(), self.session).request;
-        self.shared.regions.put_back(&taken, &response).await;
+        Box::pin(self.shared.regions.put_back(&taken, &response)).await;
         WaitCleanup::Close
     }
 
@@ -282,7 +294,11 @@ impl WaitingConnection<'_> {
         self.send(stream, &messages).await
     }
 
-    async fn wait(&self, first: &Passed<'_, '_>) -> BlockingResult {
+    /// Returns the batch that is to wait, or the response of a read that has found something at once.
+    async fn prepare(
+        &self,
+        first: &Passed<'_, '_>,
+    ) -> Result<ControlFlow<RaftCmdResponse, Box<CommandBatch>>, Failure> {
         let shared = self.shared;
         let (cursor, mut ids) = (first.command.traits.cursor, Vec::new());
         let waiting_form;
@@ -310,19 +326,28 @@ impl WaitingConnection<'_> {
         };
         let mut batch = batch_of(&args);
         if batch.reads_only() {
-            let response = shared.regions.run(&batch, self.session.reads()).await?;
+            let response = read(shared, self.session, &batch).await?;
             if !is_nothing(&response.replies) {
-                return Ok(Some(response));
+                return Ok(Break(response));
             }
             // An older leader cannot wait for `+`, so the stream is waited for as with `$`.
             of_last.iter().for_each(|(at, id)| args[*at] = id);
             batch = batch_of(&args);
         }
-        let final_read = cursor.map(|cursor| {
+        if let Some(cursor) = cursor {
             let form = (cursor.final_form)(&args);
             let form = Vec::from_iter(form.iter().map(Vec::as_slice));
-            self.final_read.get_or_init(|| batch_of(&form))
-        });
+            self.final_read.get_or_init(|| Box::new(batch_of(&form)));
+        }
+        Ok(Continue(Box::new(batch)))
+    }
+
+    async fn wait(&self, first: &Passed<'_, '_>) -> BlockingResult {
+        let shared = self.shared;
+        let batch = match Box::pin(self.prepare(first)).await? {
+            Break(response) => return Ok(Some(response)),
+            Continue(batch) => batch,
+        };
         let timeout_ms = first.timeout_ms().filter(|ms| *ms > 0);
         let timeout = timeout_ms.map(|ms| Duration::from_millis(ms).mul_f64(TIMEOUT_FRACTION));
         let client = &self.session.client;
@@ -334,20 +359,20 @@ impl WaitingConnection<'_> {
                 () = until(|| revoked(shared, self.session, first).is_some()) => {}
             }
         };
-        let found = shared.regions.wait(&batch, timeout, released).await?;
-        if found.is_none() || !batch.reads_only() || !batch.request.tracks_reads {
-            return Ok(found);
+        match shared.regions.wait(&batch, timeout, &released).await? {
+            Some(_) if batch.reads_only() && batch.request.tracks_reads => {}
+            found => return Ok(found),
         }
         // The leader's queue has answered. Read again, because this node tracks only the keys that it has read itself.
-        let again = final_read.unwrap_or(&batch);
-        Ok(Some(shared.regions.run(again, self.session.reads()).await?))
+        let again = self.final_read.get().unwrap_or(&batch);
+        Ok(Some(read(shared, self.session, again).await?))
     }
 
     /// The reply to a read that finds out where a wait begins.
     async fn look(&self, args: &[&[u8]]) -> Result<Bytes, Failure> {
         let call = Call::find(args).expect("it is a data command");
-        let (regions, batch) = (&self.shared.regions, BatchBuilder::one(call, self.session));
-        Ok(regions.run(&batch, self.session.reads()).await?.replies)
+        let batch = BatchBuilder::one(call, self.session);
+        Ok(read(self.shared, self.session, &batch).await?.replies)
     }
 
     /// The newest ids of the streams that XREAD reads from `$`, with their places among the arguments. Below [`EXACT_STREAMS`] also of

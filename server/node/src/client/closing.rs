@@ -37,7 +37,10 @@ fn check_idle(shared: &Shared, client: &Client, limit_seconds: u64) {
             // A request that arrives right now is still answered.
             client.finish();
         }
-    } else if idle_seconds >= REST_SECONDS && buffers.query == 0 && buffers.query_free > 0 {
+    } else if idle_seconds >= REST_SECONDS
+        && buffers.query + buffers.output == 0
+        && buffers.query_free + buffers.output_room > 0
+    {
         client.trim_buffers();
     }
 }

@@ -1,6 +1,7 @@
 //! One connection, from its first byte to its close.
 
 use std::io;
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use os::allocator;
 use resp::{Limits, Writer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_rustls::TlsStream;
 
@@ -84,7 +86,7 @@ async fn serve_socket<S: Socket>(client: Registered, stream: S, serve_replica: S
         Ok(ClosedBy::Client | ClosedBy::Idle) => {}
         Ok(ClosedBy::Server) => {
             connection.session.subscriptions.end();
-            linger(connection.stream.into_inner()).await;
+            Box::pin(linger(connection.stream.into_inner())).await;
         }
         Err(error) => tracing::debug!(client = id, "connection closed: {error}"),
     }
@@ -96,6 +98,14 @@ enum ClosedBy {
     /// The server, with nothing left to send or to read.
     Idle,
     Server,
+}
+
+/// A round that is interrupted before a command that may wait.
+struct Interrupted {
+    /// The position of the next request.
+    at: usize,
+    /// How the parsing of the round has ended.
+    parsed: Result<(), resp::ProtocolError>,
 }
 
 struct ClientConnection<S> {
@@ -129,78 +139,53 @@ impl<S: Socket> ClientConnection<S> {
         }
     }
 
+    /// Alternates between two futures, so that a blocked client does not hold the memory for running other commands, and vice versa.
     async fn run(&mut self) -> io::Result<ClosedBy> {
-        let client = Arc::clone(&self.session.client);
-        let mut masters = self.shared.regions.subscribe();
+        let (mut interrupted, mut masters) = (None, self.shared.regions.subscribe());
         loop {
-            if let Some(bytes) = self.pipeline.bytes_to_admit()
-                && self.session.authenticated
-            {
-                Box::pin(self.admit(bytes)).await?;
-            }
-            let follows_masters = self.shared.store.cluster_enabled
-                && self.session.subscriptions.count(Space::ShardChannels) > 0;
-            let received = tokio::select! {
-                biased;
-                received = self.pipeline.receive(&mut self.stream) => received?,
-                gently = client.until_done() => {
-                    return if gently { Ok(ClosedBy::Idle) } else { Err(killed()) };
-                }
-                // Before messages are delivered.
-                () = until_outdated(&self.shared, &self.session) => {
-                    users::follow(&self.shared, &mut self.session, false);
-                    if self.session.closing {
-                        return Ok(ClosedBy::Server);
-                    }
-                    continue;
-                }
-                () = client.until_trim() => {
-                    self.pipeline.trim_buffers();
-                    self.out = BytesMut::new();
-                    self.batch_stats = BatchStats::default();
-                    self.note_buffers()?;
-                    continue;
-                }
-                () = until_deliverable(&self.shared, &client, lines_arrived(&self.session)) => {
-                    if let Some(feed) = &self.session.monitor {
-                        feed.take(&mut self.out);
-                    }
-                    self.flush().await?;
-                    continue;
-                }
-                Ok(()) = masters.changed(), if follows_masters => {
-                    leave_moved_channels(&self.shared, &mut self.session, &mut self.out);
-                    self.flush().await?;
-                    if self.session.closing {
-                        return Ok(ClosedBy::Server);
-                    }
-                    continue;
-                }
-                () = until_deliverable(&self.shared, &client, self.session.subscriptions.arrived()) => {
-                    self.deliver().await?;
-                    continue;
-                }
+            let mut round = match Box::pin(self.run_until_wait(interrupted, &mut masters)).await? {
+                Break(closed_by) => return Ok(closed_by),
+                Continue(round) => round,
             };
-            if received == 0 {
-                return Ok(ClosedBy::Client);
+            self.pipeline.release_before(round.at);
+            self.release_output()?;
+            round.at = Box::pin(self.run_waiting()).await?;
+            interrupted = Some(round);
+        }
+    }
+
+    /// Serves the connection until it closes, or until its next command may wait. First completes an `interrupted` round.
+    async fn run_until_wait(
+        &mut self,
+        mut interrupted: Option<Interrupted>,
+        masters: &mut watch::Receiver<()>,
+    ) -> io::Result<ControlFlow<ClosedBy, Interrupted>> {
+        let client = Arc::clone(&self.session.client);
+        loop {
+            if interrupted.is_none()
+                && let Some(closed_by) = self.receive(&client, masters).await?
+            {
+                return Ok(Break(closed_by));
             }
-            let mut received = received + self.read_on();
-            if self.pipeline.expects_more() {
-                received += Box::pin(self.pipeline.await_more(&mut self.stream)).await;
-            }
-            note_received(&self.shared, &client, received);
-            client.note_activity();
             loop {
-                let parsed = self.parse();
-                self.note_buffers()?;
-                self.run_requests(&client).await?;
+                let (at, parsed) = match interrupted.take() {
+                    Some(round) => (round.at, round.parsed),
+                    None => {
+                        let parsed = self.parse();
+                        self.note_buffers()?;
+                        (0, parsed)
+                    }
+                };
+                if let Some(at) = self.run_requests(&client, at).await? {
+                    return Ok(Continue(Interrupted { at, parsed }));
+                }
                 if self.session.closing {
-                    return Ok(ClosedBy::Server);
+                    return Ok(Break(ClosedBy::Server));
                 }
                 if let Err(error) = parsed {
                     self.write_protocol_error(&error);
                     self.flush().await?;
-                    return Ok(ClosedBy::Server);
+                    return Ok(Break(ClosedBy::Server));
                 }
                 let ran = !self.pipeline.is_empty();
                 self.pipeline.queued_bytes = match &self.session.multi {
@@ -220,8 +205,74 @@ impl<S: Socket> ClientConnection<S> {
             }
             if client.is_finishing() && *self.shared.store.stop.borrow() == StopMode::Now {
                 // A client that never pauses would be cut off in the middle of a write.
-                return Ok(ClosedBy::Server);
+                return Ok(Break(ClosedBy::Server));
             }
+        }
+    }
+
+    /// Waits for input, and delivers messages meanwhile. Returns `None` when input has arrived.
+    async fn receive(
+        &mut self,
+        client: &Client,
+        masters: &mut watch::Receiver<()>,
+    ) -> io::Result<Option<ClosedBy>> {
+        loop {
+            if let Some(bytes) = self.pipeline.bytes_to_admit()
+                && self.session.authenticated
+            {
+                Box::pin(self.admit(bytes)).await?;
+            }
+            let follows_masters = self.shared.store.cluster_enabled
+                && self.session.subscriptions.count(Space::ShardChannels) > 0;
+            let received = tokio::select! {
+                biased;
+                received = self.pipeline.receive(&mut self.stream) => received?,
+                gently = client.until_done() => {
+                    return if gently { Ok(Some(ClosedBy::Idle)) } else { Err(killed()) };
+                }
+                // Before messages are delivered.
+                () = until_outdated(&self.shared, &self.session) => {
+                    users::follow(&self.shared, &mut self.session, false);
+                    if self.session.closing {
+                        return Ok(Some(ClosedBy::Server));
+                    }
+                    continue;
+                }
+                () = client.until_trim() => {
+                    self.pipeline.trim_buffers();
+                    self.release_output()?;
+                    continue;
+                }
+                () = until_deliverable(&self.shared, client, lines_arrived(&self.session)) => {
+                    if let Some(feed) = &self.session.monitor {
+                        feed.take(&mut self.out);
+                    }
+                    self.flush().await?;
+                    continue;
+                }
+                Ok(()) = masters.changed(), if follows_masters => {
+                    leave_moved_channels(&self.shared, &mut self.session, &mut self.out);
+                    self.flush().await?;
+                    if self.session.closing {
+                        return Ok(Some(ClosedBy::Server));
+                    }
+                    continue;
+                }
+                () = until_deliverable(&self.shared, client, self.session.subscriptions.arrived()) => {
+                    self.deliver().await?;
+                    continue;
+                }
+            };
+            if received == 0 {
+                return Ok(Some(ClosedBy::Client));
+            }
+            let mut received = received + self.read_on();
+            if self.pipeline.expects_more() {
+                received += Box::pin(self.pipeline.await_more(&mut self.stream)).await;
+            }
+            note_received(&self.shared, client, received);
+            client.note_activity();
+            return Ok(None);
         }
     }
 
@@ -278,38 +329,70 @@ impl<S: Socket> ClientConnection<S> {
         parsed
     }
 
-    /// Runs the parsed requests and sends their replies.
-    async fn run_requests(&mut self, client: &Client) -> io::Result<()> {
-        let mut at = 0;
-        while at < self.pipeline.len() && !self.session.closing {
-            let mut runner = PipelineRunner::new(
-                &self.shared,
-                &mut self.session,
-                &self.pipeline,
-                &mut self.out,
-                &mut self.batch_stats,
-                &mut self.stream,
-            );
-            client.note_busy(true);
-            if runner.begin_answering() {
-                tokio::select! {
-                    () = Box::pin(runner.wait_for_hold()) => {}
-                    () = client.until_killed() => return Err(killed()),
+    fn runner(&mut self) -> PipelineRunner<'_> {
+        PipelineRunner::new(
+            &self.shared,
+            &mut self.session,
+            &self.pipeline,
+            &mut self.out,
+            &mut self.batch_stats,
+            &mut self.stream,
+        )
+    }
+
+    /// Runs the parsed requests from `at` on, and sends their replies. Stops before a command that may wait, and returns its position.
+    async fn run_requests(&mut self, client: &Client, mut at: usize) -> io::Result<Option<usize>> {
+        loop {
+            let mut must_wait = false;
+            if at < self.pipeline.len() && !self.session.closing {
+                let mut runner = self.runner();
+                client.note_busy(true);
+                if runner.begin_answering() {
+                    tokio::select! {
+                        () = Box::pin(runner.wait_for_hold()) => {}
+                        () = client.until_killed() => return Err(killed()),
+                    }
                 }
+                at = tokio::select! {
+                    biased;
+                    at = runner.run(at) => at,
+                    () = client.until_killed() => return Err(killed()),
+                };
+                must_wait = runner.must_wait;
+                client.note_busy(must_wait);
             }
-            at = tokio::select! {
-                biased;
-                at = runner.run(at) => at,
-                () = client.until_killed() => return Err(killed()),
-            };
-            client.note_busy(false);
             self.flush().await?;
             if client.is_replica() {
                 Box::pin(self.serve_replica()).await?;
                 self.session.closing = true;
             }
+            if self.session.closing || at >= self.pipeline.len() {
+                return Ok(None);
+            }
+            if must_wait {
+                return Ok(Some(at));
+            }
         }
-        Ok(())
+    }
+
+    /// Runs the first command of the round, which may wait. Returns the position of the next request.
+    async fn run_waiting(&mut self) -> io::Result<usize> {
+        let client = Arc::clone(&self.session.client);
+        let mut runner = self.runner();
+        let next = tokio::select! {
+            biased;
+            next = runner.run_waiting(0) => next,
+            () = client.until_killed() => return Err(killed()),
+        };
+        client.note_busy(false);
+        Ok(next)
+    }
+
+    /// Frees the buffers for replies, after all are sent.
+    fn release_output(&mut self) -> io::Result<()> {
+        self.out = BytesMut::new();
+        self.batch_stats = BatchStats::default();
+        self.note_buffers()
     }
 
     /// Serves a Redis replica until it is done or killed, or its user may no longer replicate.

@@ -219,6 +219,26 @@ impl Pipeline {
         }
     }
 
+    /// Forgets the requests before `at`, which becomes the first, and frees all memory that the rest of the round does not need.
+    pub(super) fn release_before(&mut self, at: usize) {
+        let done_bytes = self.requests[at].0;
+        self.buffer.advance(done_bytes);
+        self.requests.drain(..at);
+        (self.count, self.consumed) = (self.count - at, self.consumed - done_bytes);
+        for (start, _) in &mut self.requests[..self.count] {
+            *start -= done_bytes;
+        }
+        // Otherwise a long pipeline would be copied for each of its commands.
+        if self.capacity() > 2 * self.buffer.len() {
+            self.reallocate(self.buffer.len());
+        }
+        // The parser continues an incomplete request in the place after them.
+        let has_incomplete = self.consumed < self.buffer.len();
+        self.requests
+            .truncate(self.count + usize::from(has_incomplete));
+        self.requests.shrink_to_fit();
+    }
+
     /// The bytes that the incomplete request still needs, with room for a few short arguments at its end.
     fn wanted_bytes(&self) -> usize {
         let options = self.parser.unknown_args().saturating_mul(OPTION_BYTES);
@@ -264,7 +284,7 @@ impl Pipeline {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
             self.requests = Vec::new();
-            self.held_bytes = 0;
+            allocator::note_freed(std::mem::take(&mut self.held_bytes));
             self.is_idle = true;
         }
     }
@@ -412,8 +432,8 @@ mod tests {
 
     use super::{MAX_BATCH_BYTES, MAX_REQUESTS_PER_ROUND, Pipeline, READ_BYTES, WINDOW_BYTES};
 
-    /// What a connection does with bytes that arrive in two parts.
-    fn run(parts: [&[u8]; 2]) -> Vec<Vec<Vec<u8>>> {
+    /// What a connection does with bytes that arrive in two parts. With `releases`, each command waits.
+    fn run(parts: [&[u8]; 2], releases: bool) -> Vec<Vec<Vec<u8>>> {
         let mut pipeline = Pipeline::new(Limits::default());
         let mut commands = Vec::new();
         for part in parts {
@@ -421,7 +441,12 @@ mod tests {
             loop {
                 pipeline.parse(usize::MAX).expect("well-formed");
                 let ran = pipeline.len();
-                for nth in 0..ran {
+                for mut nth in 0..ran {
+                    if releases {
+                        pipeline.release_before(nth.min(1));
+                        assert!(pipeline.capacity() <= 2 * pipeline.buffered());
+                        nth = 0;
+                    }
                     commands.push(pipeline.args(nth).iter().map(|arg| arg.to_vec()).collect());
                 }
                 if !pipeline.finish() || ran == 0 {
@@ -517,12 +542,14 @@ mod tests {
     fn a_pipeline_may_be_split_anywhere() {
         let bytes = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$2\r\n11\r\n*2\r\n$3\r\nGET\r\n$1\r\nb\r\nPING \"x y\"\r\n\r\n\
             *4\r\n$3\r\nSET\r\n$1\r\nc\r\n$0\r\n\r\n$2\r\nNX\r\n*1\r\n$4\r\nPING\r\n";
-        let whole = run([bytes, b""]);
+        let whole = run([bytes, b""], false);
         let names: Vec<_> = whole.iter().map(|args| args.len()).collect();
         assert_eq!(names, [3, 2, 2, 4, 1]);
         for at in 0..=bytes.len() {
             let (first, second) = bytes.split_at(at);
-            assert_eq!(run([first, second]), whole, "split at {at}");
+            for releases in [false, true] {
+                assert_eq!(run([first, second], releases), whole, "split at {at}");
+            }
         }
     }
 
@@ -620,7 +647,7 @@ mod tests {
         let bytes = one.repeat(count);
         let cut = MAX_REQUESTS_PER_ROUND * one.len() + one.len() / 2;
         for at in [0, cut, cut + one.len()] {
-            let commands = run([&bytes[..at], &bytes[at..]]);
+            let commands = run([&bytes[..at], &bytes[at..]], false);
             assert_eq!(commands.len(), count);
             assert!(
                 commands

@@ -56,6 +56,8 @@ pub struct PipelineRunner<'c> {
     pub(crate) arrival: users::Arrival,
     /// The replies so far are to be sent now, because the next command may take long.
     pub(super) must_flush: bool,
+    /// The next command may wait for ever. It has passed all checks, and is left for [`Self::run_waiting`].
+    pub(super) must_wait: bool,
     /// Present once one of its commands is about to subscribe.
     pub(super) subscribing: Option<Subscribing>,
 }
@@ -81,12 +83,13 @@ impl<'c> PipelineRunner<'c> {
             has_written: false.into(),
             arrival: users::Arrival::default(),
             must_flush: false,
+            must_wait: false,
             subscribing: None,
         }
     }
 
-    /// Runs requests from `at` on, until all are done, the replies should be sent, or the connection closes. Returns the position of the
-    /// next request.
+    /// Runs requests from `at` on, until all are done, the replies should be sent, a command may wait, or the connection closes. Returns the
+    /// position of the next request.
     pub async fn run(&mut self, mut at: usize) -> usize {
         // The command that CLIENT CACHING applies to, and the last command that subscribed.
         let (mut chosen, mut subscribed) = (None, None);
@@ -157,6 +160,24 @@ impl<'c> PipelineRunner<'c> {
         at
     }
 
+    /// Runs the command at which [`Self::run`] has stopped with `must_wait`. Returns the position of the next request.
+    pub(super) async fn run_waiting(&mut self, at: usize) -> usize {
+        let mark = self.out.len();
+        self.batch_stats.restart();
+        match &gate(self.shared, self.session, self.pipeline.args(at)) {
+            Dispatch::Data(blocking) => self.run_blocking(at, blocking).await,
+            Dispatch::Admin(entry, command, args) => self.run_admin(entry, command, args).await,
+            // For example, a pause has just begun.
+            _ => return at,
+        }
+        self.settle_reply(mark);
+        self.settle_choice(&mut Some(at), at + 1);
+        if self.session.tracks.mode.is_some() && self.has_written.get() {
+            Box::pin(self.take_own_invalidations()).await;
+        }
+        at + 1
+    }
+
     #[inline]
     fn may_go_on(&mut self) -> bool {
         !std::mem::take(&mut self.must_flush)
@@ -168,6 +189,13 @@ impl<'c> PipelineRunner<'c> {
     pub(super) fn flushes_first(&mut self) -> bool {
         self.must_flush = !self.out.is_empty();
         self.must_flush
+    }
+
+    /// Makes the runner return before the command at `at`, which may wait for ever. Earlier replies are sent first.
+    fn stop_before_wait(&mut self, at: usize) -> usize {
+        self.must_wait = !self.flushes_first();
+        self.must_flush = true;
+        at
     }
 
     /// Runs a request that joins no batch of data commands. Returns the next position, which is `at` if it has not run yet.
@@ -191,8 +219,10 @@ impl<'c> PipelineRunner<'c> {
                 self.prepare_exec(&request).await;
                 next = self.in_multi(request, at).await;
             }
-            Dispatch::Data(_) if self.flushes_first() => return at,
-            Dispatch::Data(blocking) => Box::pin(self.run_blocking(at, blocking)).await,
+            Dispatch::Data(_) => return self.stop_before_wait(at),
+            Dispatch::Admin(_, command, _) if command.traits.waits_on_purpose => {
+                return self.stop_before_wait(at);
+            }
             Dispatch::Session(entry, command, first, args) => {
                 let (level, name) = (entry.spec.level, entry.spec.name);
                 if level > shared.regions.root().level()

@@ -1,5 +1,6 @@
 //! The leader's side of blocking commands: the clients of all nodes wait in this node's queue.
 
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,10 +8,10 @@ use std::time::Duration;
 use commands::waiting::Ready;
 use raftstore::clock::monotonic_ns;
 use raftstore::{Error, Proposal};
-use state_machine::waits::{self, Pop, Waited};
+use state_machine::waits::{self, Pop, WaitHandle, Waited};
 use storage::ids::StoreId;
 use storage::level::WAITS;
-use storage::proto::command::{Origin, RaftCmdResponse, RequestHeader, Waiting};
+use storage::proto::command::{Origin, RaftCmdResponse, Request, RequestHeader, Waiting};
 use tokio::time::{Instant, sleep_until, timeout};
 use transport::{ForwardError, ForwardReply};
 
@@ -67,60 +68,25 @@ impl WaitTimes {
 impl Region {
     /// Waits in the queue of this node, which should lead, until the batch's only command finds data, times out, or the client is
     /// `released`. The future must be polled to its end: an element that is popped for a dropped future is lost.
+    ///
+    /// `bound` is the request of the batch, bound to the term of this attempt.
     pub async fn wait(
         self: &Arc<Self>,
-        mut batch: CommandBatch,
+        batch: &CommandBatch,
+        bound: Box<Request>,
         wait: WaitTimes,
         released: impl Future<Output = ()>,
     ) -> Served {
-        let (request, properties) = (&mut batch.request, batch.properties);
-        let header = header_of(request);
         let mut leaders = self.router.subscribe_leader();
         if *leaders.borrow_and_update() != Some(self.store.id) {
             return Err(AGAIN);
         }
-        obstacle::until_released(self, request).await?;
-        let is_refused = self.machine.level() < WAITS;
-        let entered = {
-            let dataset = self.memory();
-            if !dataset.shard().accepts(request) {
-                return Err(Failure::Elsewhere);
-            }
-            if waits::is_revoked(request, &self.store.users, &self.store.users.newest()) {
-                return Ok(None);
-            }
-            let ready = waits::ready(&dataset, self.store.time.now_ms(), request)
-                .unwrap_or_else(unreadable);
-            // Only a newly arrived client gets an error. And a read needs no log entry.
-            let runs_now = is_refused
-                || (ready == Ready::Wrong && !wait.goes_on)
-                || (ready != Ready::Nothing && !properties.writes);
-            if request.only_looks && (runs_now || ready == Ready::Something) {
-                return Ok(Some(RaftCmdResponse::default()));
-            }
-            (!runs_now).then(|| {
-                request.waiting = Some(Waiting::default());
-                let is_ready = ready == Ready::Something;
-                let waits = self.machine.waits();
-                waits.enter(
-                    &dataset,
-                    request.clone(),
-                    header.clone(),
-                    wait.since_ms(monotonic_ns()),
-                    is_ready,
-                )
-            })
+        // Boxed like the request, so that a waiting client holds little memory.
+        let entered = Box::pin(self.enter_queue(bound, batch.properties, wait));
+        let (mut waiting, at_once) = match entered.await? {
+            Continue(entered) => entered,
+            Break(response) => return Ok(response),
         };
-        let Some((mut waiting, pop)) = entered else {
-            let response = self.run_now(batch, header).await?;
-            // If nothing was found, another client was faster, or the level has just risen.
-            let found = !waits::is_nothing(&response.replies);
-            return found.then_some(Some(response)).ok_or(AGAIN);
-        };
-        let at_once = pop.is_some() && !wait.goes_on;
-        if let Some(pop) = pop {
-            self.propose_pop(properties, pop);
-        }
         let deadline = wait.left.map(|left| Instant::now() + left);
         let lost = async {
             let mut shards = self.subscribe_shard();
@@ -155,6 +121,63 @@ impl Region {
                 }
             }
         }
+    }
+
+    /// Returns the client's place in the queue, and whether its pop is proposed at once. Breaks with the outcome if it need not wait.
+    async fn enter_queue(
+        self: &Arc<Self>,
+        mut request: Box<Request>,
+        properties: BatchProperties,
+        wait: WaitTimes,
+    ) -> Result<ControlFlow<Option<RaftCmdResponse>, (WaitHandle, bool)>, Failure> {
+        let header = header_of(&mut request);
+        obstacle::until_released(self, &request).await?;
+        let is_refused = self.machine.level() < WAITS;
+        let entered = {
+            let dataset = self.memory();
+            if !dataset.shard().accepts(&request) {
+                return Err(Failure::Elsewhere);
+            }
+            if waits::is_revoked(&request, &self.store.users, &self.store.users.newest()) {
+                return Ok(Break(None));
+            }
+            let ready = waits::ready(&dataset, self.store.time.now_ms(), &request)
+                .unwrap_or_else(unreadable);
+            // Only a newly arrived client gets an error. And a read needs no log entry.
+            let runs_now = is_refused
+                || (ready == Ready::Wrong && !wait.goes_on)
+                || (ready != Ready::Nothing && !properties.writes);
+            if request.only_looks && (runs_now || ready == Ready::Something) {
+                return Ok(Break(Some(RaftCmdResponse::default())));
+            }
+            (!runs_now).then(|| {
+                request.waiting = Some(Waiting::default());
+                let is_ready = ready == Ready::Something;
+                let waits = self.machine.waits();
+                waits.enter(
+                    &dataset,
+                    Request::clone(&request),
+                    header.clone(),
+                    wait.since_ms(monotonic_ns()),
+                    is_ready,
+                )
+            })
+        };
+        let Some((waiting, pop)) = entered else {
+            let batch = CommandBatch {
+                request: *request,
+                properties,
+            };
+            let response = Box::pin(self.run_now(batch, header)).await?;
+            // If nothing was found, another client was faster, or the level has just risen.
+            let found = !waits::is_nothing(&response.replies);
+            return found.then_some(Break(Some(response))).ok_or(AGAIN);
+        };
+        let at_once = pop.is_some() && !wait.goes_on;
+        if let Some(pop) = pop {
+            self.propose_pop(properties, pop);
+        }
+        Ok(Continue((waiting, at_once)))
     }
 
     /// Removes another node's client from the queue, and calls `reply` when it has left.

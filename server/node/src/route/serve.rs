@@ -97,7 +97,7 @@ impl Regions {
         }
         if let Some(waiting) = batch.request.waiting {
             let (region, wait) = (Arc::clone(region), WaitTimes::of_message(&waiting));
-            let served = async move { reply(serve_wait(&region, batch, wait).await) };
+            let served = async move { reply(serve_wait(&region, &batch, wait).await) };
             self.store.background.spawn(served);
             return;
         }
@@ -189,10 +189,13 @@ fn submit(region: &Arc<Region>, batch: CommandBatch, arrived_ns: u64, reply: For
 
 async fn serve_wait(
     region: &Arc<Region>,
-    batch: CommandBatch,
+    batch: &CommandBatch,
     wait: WaitTimes,
 ) -> Result<RaftCmdResponse, ForwardError> {
-    let served = region.wait(batch, wait, std::future::pending()).await?;
+    let bound = Box::new(batch.request.clone());
+    let served = region
+        .wait(batch, bound, wait, std::future::pending())
+        .await?;
     Ok(served.unwrap_or_else(still_waiting))
 }
 

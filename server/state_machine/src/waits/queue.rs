@@ -112,7 +112,8 @@ type WaitLines = BTreeMap<(u32, Want), WaitLine>;
 #[derive(Default)]
 pub(super) struct WaitQueue {
     next: u64,
-    waiters: BTreeMap<QueuePosition, Waiter>,
+    /// Boxed, because the nodes of the map are half empty.
+    waiters: BTreeMap<QueuePosition, Box<Waiter>>,
     readers: usize,
     keys: HashMap<Bytes, WaitLines>,
     /// The key of each line, by fingerprint. Lines share a fingerprint if only their wait conditions differ, and rarely by collision.
@@ -201,7 +202,7 @@ impl WaitQueue {
             self.by_origin.insert(origin, turn);
         }
         self.readers += usize::from(want.only_reads());
-        self.waiters.insert(turn, waiter);
+        self.waiters.insert(turn, Box::new(waiter));
         self.ask_for_alarms(turn);
         turn
     }

@@ -55,7 +55,7 @@ impl Regions {
                         Sender::new(Cow::Borrowed(&look), Purpose::Blocking(limit), to, &regions);
                     sender.resume_wait(began_ns, was_queued);
                     let is_over = async || drop(is_looking.clone().changed().await);
-                    regions.wait_in_slot(sender, &is_over).await
+                    regions.wait_in_slot(&mut sender, &is_over).await
                 })
             };
             let mut under_way: FuturesUnordered<_> = looks.iter().map(look).collect();
@@ -72,7 +72,7 @@ impl Regions {
                 }
             }
             drop(looking);
-            let response = self.run(batch, Reads::Leader).await?;
+            let response = Box::pin(self.run(batch, Reads::Leader)).await?;
             if !is_nothing(&response.replies) {
                 return Ok(Some(response));
             }

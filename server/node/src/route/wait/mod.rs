@@ -15,9 +15,12 @@ mod unknown;
 
 use std::borrow::Cow;
 use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
 use raftstore::clock::monotonic_ns;
 use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::time::{sleep, timeout};
@@ -26,7 +29,7 @@ pub(super) use self::departure::RemoteWaiters;
 pub(super) use self::put_back::takes_only_copy;
 use super::driver::{Sender, replica_of};
 use super::sender::{Action, Event, Forwarded, Purpose, RENEWAL_INTERVAL, SentRequest};
-use super::{Regions, RouteResult, Target, routed_command};
+use super::{Regions, RemoteRegion, RouteResult, Target, routed_command};
 use crate::region::Served;
 use crate::region::batch::CommandBatch;
 use crate::region::failure::{AGAIN, Failure, Refusal};
@@ -35,104 +38,114 @@ use crate::rpc::marks::GIVE_UP;
 impl Regions {
     /// Runs the only command of a batch when it finds something. `None` if that does not happen within `limit`, or before the client is
     /// `released`. The future must be polled to its end: an element that is popped for a dropped future is lost.
-    pub async fn wait(
+    pub fn wait(
         &self,
         batch: &CommandBatch,
         limit: Option<Duration>,
-        released: impl AsyncFn(),
-    ) -> Served {
+        released: &impl AsyncFn(),
+    ) -> impl Future<Output = Served> {
         let began_ns = monotonic_ns();
-        let in_slot = async {
-            let sender = Sender::new(
-                Cow::Borrowed(batch),
-                Purpose::Blocking(limit),
-                self.destination_of(batch)?,
-                self,
-            );
-            self.wait_in_slot(sender, &released).await
-        };
-        match in_slot.await {
-            Err(Failure::Elsewhere)
-                if routed_command::slot_of_only(batch, self) == Err(Failure::Elsewhere) =>
-            {
-                Box::pin(self.wait_across(batch, limit, began_ns, &released)).await
+        // An `async fn` would keep its arguments twice.
+        async move {
+            let in_slot = async {
+                let (purpose, to) = (Purpose::Blocking(limit), self.destination_of(batch)?);
+                let mut sender = Sender::new(Cow::Borrowed(batch), purpose, to, self);
+                self.wait_in_slot(&mut sender, released).await
+            };
+            match in_slot.await {
+                Err(Failure::Elsewhere)
+                    if routed_command::slot_of_only(batch, self) == Err(Failure::Elsewhere) => {}
+                served => return served,
             }
-            served => served,
+            Box::pin(self.wait_across(batch, limit, began_ns, released)).await
         }
     }
 
     /// Drives the wait in one queue to its end.
-    async fn wait_in_slot(&self, mut sender: Sender<'_>, released: &impl AsyncFn()) -> Served {
+    async fn wait_in_slot(&self, sender: &mut Sender<'_>, released: &impl AsyncFn()) -> Served {
         let (mut event, mut is_first, mut permit) = (Event::Ready, true, None);
         loop {
-            event = match sender.handle(event, self) {
-                Action::Prepare => {
-                    if !std::mem::take(&mut is_first) && released().now_or_never().is_some() {
-                        return Ok(None);
-                    }
-                    permit.take();
-                    if let Target::Remote(_) = sender.route() {
-                        let left = sender.blocked_times(self).left;
-                        permit = tokio::select! {
-                            biased;
-                            permit = self.permit() => Some(permit.ok_or(Failure::Refused(Refusal::NoMember))?),
-                            () = released() => return Ok(None),
-                            () = sleep(left.unwrap_or(Duration::MAX)) => return Ok(None),
-                        };
-                    }
-                    Event::Ready
-                }
-                Action::RunHere => Event::Answer(self.wait_here(&sender, released()).await),
+            // Each step is boxed, so that the client holds only the memory of its present one.
+            let step: Option<LocalBoxFuture<'_, Event>> = match sender.handle(event, self) {
+                Action::Prepare => None,
+                Action::RunHere => Some(Box::pin(
+                    self.wait_here(sender, released).map(Event::Answer),
+                )),
                 Action::Forward(attempt, request) => {
-                    Event::Answer(self.wait_at_leader(attempt, request, released()).await)
+                    let answer = self.wait_at_leader(sender, attempt, request, released);
+                    Some(Box::pin(answer.map(Event::Answer)))
                 }
                 Action::Done(answer) => return answer.map(|it| (!it.still_waits).then_some(it)),
                 wait => {
                     permit.take();
-                    self.delay(wait, &sender).await
+                    Some(Box::pin(self.delay(wait, sender)))
                 }
             };
+            if let Some(step) = step {
+                event = step.await;
+                continue;
+            }
+            if !std::mem::take(&mut is_first) && released().now_or_never().is_some() {
+                return Ok(None);
+            }
+            permit.take();
+            if let Target::Remote(_) = sender.route() {
+                let left = sender.blocked_times(self).left;
+                permit = tokio::select! {
+                    biased;
+                    permit = Box::pin(self.permit()) => Some(permit.ok_or(Failure::Refused(Refusal::NoMember))?),
+                    () = Box::pin(released()) => return Ok(None),
+                    () = Box::pin(sleep(left.unwrap_or(Duration::MAX))) => return Ok(None),
+                };
+            }
+            event = Event::Ready;
         }
     }
 
     /// Waits in this node's queue.
-    async fn wait_here(
-        &self,
-        sender: &Sender<'_>,
-        released: impl Future<Output = ()>,
-    ) -> RouteResult {
+    async fn wait_here(&self, sender: &Sender<'_>, released: &impl AsyncFn()) -> RouteResult {
         let (mut attempt, request) = sender.bind_here(self)?;
-        let batch = CommandBatch {
-            request,
-            ..*sender.batch()
-        };
-        let served = replica_of(sender).wait(batch, sender.blocked_times(self), released);
+        let released = pin!(released());
+        let served = replica_of(sender).wait(
+            sender.batch(),
+            Box::new(request),
+            sender.blocked_times(self),
+            released,
+        );
         let answer = served.await.map(|it| it.unwrap_or_else(still_waiting));
-        let answer = self.ask_log_if_unknown(&mut attempt, answer).await;
+        let answer = Box::pin(self.ask_log_if_unknown(&mut attempt, answer)).await;
         self.put_back_if_unknown(attempt, &sender.batch().request, &answer);
         answer
     }
 
     /// Waits in the queue of another node.
-    async fn wait_at_leader(
+    fn wait_at_leader(
         &self,
+        sender: &Sender<'_>,
         mut attempt: Forwarded<Target>,
         request: Request,
-        released: impl Future<Output = ()>,
-    ) -> RouteResult {
-        let (transport, sent) = (self.store.transport().ok_or(AGAIN)?, attempt.sent.clone());
-        let answer = transport.forward_waiting(sent.leader, request.clone());
-        let renewal = self.until_renewal(&sent.route);
-        let answer = self.drive(&mut attempt, answer, released, renewal).await;
-        self.put_back_if_unknown(attempt, &request, &answer);
-        answer
+        released: &impl AsyncFn(),
+    ) -> impl Future<Output = RouteResult> {
+        // An `async fn` would keep room for the request, and for the attempt twice.
+        let (transport, sent) = (self.store.transport(), &attempt.sent);
+        let answer = transport.map(|it| it.forward_waiting(sent.leader, request));
+        let route = sent.route.clone();
+        async move {
+            let (answer, released) = (answer.ok_or(AGAIN)?, pin!(released()));
+            let renewal = async {
+                match &route {
+                    Target::Remote(remote) => Box::pin(self.until_renewal(remote)).await,
+                    Target::Replica(_) => pending().await,
+                }
+            };
+            let answer = self.drive(&mut attempt, answer, released, renewal).await;
+            self.put_back_if_unknown(attempt, &sender.batch().request, &answer);
+            answer
+        }
     }
 
     /// Ready when the client should be sent again: see [`RENEWAL_INTERVAL`]. New replicas are a reason too, and so is this node's removal.
-    async fn until_renewal(&self, target: &Target) {
-        let Target::Remote(remote) = target else {
-            return pending().await;
-        };
+    async fn until_renewal(&self, remote: &Arc<RemoteRegion>) {
         let (before, mut changes) = (remote.placement(), self.subscribe());
         let moved = async {
             let stays = || remote.placement().taken().eq(before.taken()) && !self.departs();
@@ -140,7 +153,7 @@ impl Regions {
         };
         let _ = timeout(RENEWAL_INTERVAL, moved).await;
         // So the next attempt begins at a recent entry.
-        let _ = self.confirm(remote, false).await;
+        let _ = Box::pin(self.confirm(remote, false)).await;
     }
 
     /// Asks the leader to take a blocked client out of its queue. True if it has.

@@ -1,0 +1,95 @@
+//! A client that waits takes little memory, on its own node and on the leader.
+
+use std::io::Write as _;
+use std::net::TcpStream;
+
+use rustix::process::{Resource, getrlimit, setrlimit};
+use tests::process::{Client, Cluster, until};
+
+/// The clients of one case. They are many, so that the other changes of a node's memory do not matter.
+const CLIENTS: u64 = 400;
+
+/// What docs/sizing.md allows for each.
+const CLIENT_BYTES: u64 = 10 << 10;
+
+/// A long reply, and a long pipeline. The connection must not keep their buffers.
+fn prelude() -> String {
+    format!("ECHO {}\r\n{}", "v".repeat(6_000), "PING\r\n".repeat(40))
+}
+
+/// WAIT is last, because its clients keep their node busy.
+const COMMANDS: [&str; 5] = [
+    "BLPOP jobs 0",
+    "XREAD BLOCK 600000 STREAMS stream $",
+    "XREADGROUP GROUP group worker BLOCK 0 STREAMS stream >",
+    "SUBSCRIBE channel",
+    "WAIT 5 0",
+];
+
+fn number(client: &mut Client, section: &str, field: &str) -> u64 {
+    client.info(section, field).parse().expect("a number")
+}
+
+/// Resident memory without the program's code, which is loaded when it first runs.
+fn heap_bytes(node: &mut Client) -> u64 {
+    let process = node.info("server", "process_id");
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
+    let (_, rest) = status.split_once("RssAnon:").expect("Linux reports it");
+    let kilobytes = rest.split_whitespace().next().expect("a value");
+    kilobytes.parse::<u64>().expect("a number") << 10
+}
+
+fn waiting(node: &mut Client) -> u64 {
+    number(node, "clients", "blocked_clients") + number(node, "clients", "pubsub_clients")
+}
+
+fn check(cluster: &Cluster) {
+    let mut files = getrlimit(Resource::Nofile);
+    files.current = files.maximum;
+    setrlimit(Resource::Nofile, files).expect("the hard limit is allowed");
+    let mut nodes = Vec::from_iter(cluster.nodes.iter().map(|node| node.client()));
+    nodes[0].text(&["XGROUP", "CREATE", "stream", "group", "$", "MKSTREAM"]);
+    let leader = cluster.leader(None);
+    // All stay connected, because later clients would reuse their memory.
+    let mut clients = Vec::new();
+    for command in COMMANDS {
+        for at in [leader, (leader + 1) % nodes.len()] {
+            let before = Vec::from_iter(nodes.iter_mut().map(heap_bytes));
+            let goal = waiting(&mut nodes[at]) + CLIENTS;
+            let request = format!("{}{command}\r\n", prelude());
+            clients.extend((0..CLIENTS).map(|_| {
+                let client = TcpStream::connect(("127.0.0.1", cluster.nodes[at].port()));
+                let mut client = client.expect("the node accepts connections");
+                client.write_all(request.as_bytes()).expect("sent");
+                client
+            }));
+            until(command, || (waiting(&mut nodes[at]) == goal).then_some(()));
+            for (node, before) in nodes.iter_mut().zip(before) {
+                let what = format!("{command} at node {at} takes {CLIENT_BYTES} bytes at most");
+                let bytes = until(&what, || {
+                    let bytes = heap_bytes(node).saturating_sub(before) / CLIENTS;
+                    (bytes <= CLIENT_BYTES).then_some(bytes)
+                });
+                println!("{command} at node {at}: {bytes} bytes");
+            }
+        }
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
+fn a_waiting_client_takes_little_memory() {
+    check(&Cluster::start(&[]));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
+fn a_waiting_client_takes_little_memory_in_a_sharded_cluster() {
+    let cluster = Cluster::start(&["--sharding", "yes", "--regions-per-node", "1"]);
+    for mut node in cluster.nodes.iter().map(|node| node.client()) {
+        until("the cluster is balanced", || {
+            (node.info("raft", "raft_sharding") == "balanced").then_some(())
+        });
+    }
+    check(&cluster);
+}
