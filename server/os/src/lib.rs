@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`allocator`] | The memory allocator, and returning free memory to the operating system |
 //! | [`beat`] | Periodic timers that wake up together |
+//! | [`cgroup`] | The memory limit of the machine or container, and what counts towards it |
 //! | [`cpu`] | The CPU time of threads and of the process |
 //! | [`link_health`] | The state of the network between two nodes |
 //! | [`logging`] | The log, and rate limits for recurring warnings |
@@ -17,6 +18,7 @@
 
 pub mod allocator;
 pub mod beat;
+pub mod cgroup;
 pub mod cpu;
 pub mod link_health;
 pub mod logging;

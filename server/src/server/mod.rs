@@ -19,7 +19,7 @@ use base::process::supervisor;
 use node::client;
 use node::region::cold_expiry;
 use node::services::registry::Registry;
-use node::services::{Shared, cache, defrag, events, resets, settings, users};
+use node::services::{Shared, cache, defrag, events, memory_guard, resets, settings, users};
 use node::store::StopMode;
 use ops::cluster::identity::Identity;
 use ops::cluster::repair::{self, Repair};
@@ -201,6 +201,7 @@ async fn serve(
         never = replicaof::keep_links(shared) => never,
         never = shared.regions.for_each_region(async |region| cold_expiry::sweep(&region).await) => never,
         never = cache::keep_room(shared) => never,
+        never = memory_guard::run(shared) => never,
         never = follow_root::run(shared) => never,
         never = announce::keep_address(shared) => never,
         never = rejoin::when_removed(shared, identity.is_vacant) => never,

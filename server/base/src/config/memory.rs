@@ -1,14 +1,21 @@
 //! The directives that limit memory and the data on disk, and what happens beyond the limits.
 
+use std::sync::{Arc, LazyLock};
+
 use keyspace::dataset::{EvictionPolicy, NodeLimits};
 use keyspace::types::Limits;
+use os::cgroup;
 
 use super::clients_limit::ClientsLimit;
-use super::directives::Directive;
+use super::directives::{self, Directive};
 use super::fields::{INT_MAX, LONG_MAX, MB, bool_of, choice_of, int_of, memory_of};
 use super::kind::DirectiveKind;
-use super::machine_memory::MACHINE_BYTES;
 use super::settings::{AppendFsync, Settings};
+use super::{Config, SetError, run_hooks};
+
+/// The first value of [`Settings::machine_bytes`].
+pub(super) static MACHINE_BYTES_AT_START: LazyLock<u64> =
+    LazyLock::new(|| cgroup::limit_bytes().unwrap_or(u64::MAX));
 
 /// The least automatic `command-max-memory`. A node needs memory of this order anyway.
 const LEAST_AUTOMATIC_BYTES: u64 = 64 * MB;
@@ -16,6 +23,21 @@ const LEAST_AUTOMATIC_BYTES: u64 = 64 * MB;
 /// Requests on their way take `maxmemory` divided by this, but at least [`LEAST_REQUESTS_BYTES`].
 const REQUESTS_PARTS: u64 = 16;
 const LEAST_REQUESTS_BYTES: u64 = 4 * MB;
+
+impl Config {
+    /// Puts a new [`Settings::machine_bytes`] in force. Fails if a component cannot act now; the caller must then retry.
+    pub fn set_machine_bytes(&self, bytes: u64) -> Result<(), SetError> {
+        let hooks = self.hooks.lock();
+        let old = self.snapshot();
+        let mut new = Settings::clone(&old);
+        new.machine_bytes = bytes;
+        // Every limit that depends on the machine's memory depends on this directive too.
+        let row = directives::lookup("maxmemory").expect("it is a directive");
+        run_hooks(&hooks, &[row], &old, &new)?;
+        self.settings.store(Arc::new(new));
+        Ok(())
+    }
+}
 
 impl Settings {
     /// Refuses the directives that need the keys on disk, if `memory-only` is set.
@@ -59,7 +81,7 @@ impl Settings {
     /// The `command-max-memory` in force. By default it is a quarter of a node's memory, which should be twice `maxmemory`.
     pub fn command_max_bytes(&self) -> usize {
         let bytes = match (self.command_max_memory_bytes, self.maxmemory_bytes) {
-            (0, 0) => (*MACHINE_BYTES / 4).max(LEAST_AUTOMATIC_BYTES),
+            (0, 0) => (self.machine_bytes / 4).max(LEAST_AUTOMATIC_BYTES),
             (0, maxmemory) => (maxmemory / 2).max(LEAST_AUTOMATIC_BYTES),
             (chosen, _) => chosen.max(MB),
         };
@@ -70,7 +92,9 @@ impl Settings {
     /// data that the read should have returned. So the default is as much as this machine can spare.
     pub fn replies_max_bytes(&self) -> usize {
         match self.command_max_memory_bytes {
-            0 => self.command_max_bytes().max((*MACHINE_BYTES / 4) as usize),
+            0 => self
+                .command_max_bytes()
+                .max((self.machine_bytes / 4) as usize),
             _ => self.command_max_bytes(),
         }
     }
@@ -78,8 +102,8 @@ impl Settings {
     /// The limit for the large requests of all clients that are on their way.
     pub fn requests_max_bytes(&self) -> usize {
         let memory = match self.maxmemory_bytes {
-            0 => *MACHINE_BYTES / 2,
-            maxmemory => maxmemory.min(*MACHINE_BYTES / 2),
+            0 => self.machine_bytes / 2,
+            maxmemory => maxmemory.min(self.machine_bytes / 2),
         };
         (memory / REQUESTS_PARTS).max(LEAST_REQUESTS_BYTES) as usize
     }
@@ -92,7 +116,7 @@ impl Settings {
             policy: self.maxmemory_policy,
             command_max_bytes: self.command_max_bytes(),
             replies_max_bytes: self.replies_max_bytes(),
-            machine_bytes: *MACHINE_BYTES,
+            machine_bytes: self.machine_bytes,
             import_mode: self.import_mode,
         }
     }

@@ -14,7 +14,6 @@
 //! | `fields` | macros that tie a row to its field of [`Settings`] |
 //! | [`accepted`], [`inert`] | rows that have no effect |
 //! | [`key_events`], [`clients_limit`], [`announce`] | `notify-keyspace-events`; `maxmemory-clients`; the address for clients |
-//! | `machine_memory` | the memory of the machine or the cgroup, which sets automatic limits |
 //! | `forms` | values with a form of their own: `save`, `client-output-buffer-limit` |
 //! | [`kind`] | kinds of values: how each is read, checked and written |
 //! | [`settings`] | the typed values, and their validation as a whole |
@@ -47,7 +46,6 @@ pub mod inert;
 pub mod key_events;
 pub mod kind;
 pub mod lines;
-mod machine_memory;
 pub mod memory;
 mod overlay;
 pub mod peers;

@@ -22,6 +22,7 @@ use super::defrag::DefragSettings;
 use super::directives;
 use super::key_events::KeyEvents;
 use super::kind::Choice;
+use super::memory::MACHINE_BYTES_AT_START;
 use super::peers::{self, PeerAddress};
 use super::replication::ReplicationSettings;
 use super::stats::StatsSettings;
@@ -103,6 +104,8 @@ pub struct Settings {
     /// `snapshot-max-bytes-per-second`; `None` for `auto`.
     pub snapshot_max_bytes_per_second: Option<u64>,
     // memory
+    /// No directive: the memory limit of the machine or container, which sets the automatic limits. `u64::MAX` if it is not known.
+    pub machine_bytes: u64,
     /// 0: unlimited.
     pub maxmemory_bytes: u64,
     /// 0: unlimited.
@@ -412,6 +415,7 @@ impl Settings {
             snapshot_max_bytes_per_second: None,
             maxmemory_bytes: 0,
             maxdisk_bytes: 0,
+            machine_bytes: *MACHINE_BYTES_AT_START,
             command_max_memory_bytes: 0,
             maxmemory_policy: EvictionPolicy::default(),
             evict_stored_data: false,

@@ -10,6 +10,7 @@
 //! | [`clients`] | CLIENT LIST, KILL, UNBLOCK and PAUSE, among the clients of all nodes |
 //! | [`members`], [`good_replicas`] | the nodes as clients know them; the replicas that count for `min-replicas-to-write` |
 //! | [`cache`], [`defrag`] | whether keys may be evicted; returning fragmented memory |
+//! | [`memory_guard`] | the memory limit of the machine or container, and the sockets' share of it |
 //! | [`resets`] | what follows when `memory-only` has lost keys |
 //! | [`request_memory`] | the limit for large requests on their way |
 //! | [`known_scripts`] | scripts that may share an entry |
@@ -27,6 +28,7 @@ pub mod imports;
 pub mod known_scripts;
 pub mod link;
 pub mod members;
+pub mod memory_guard;
 pub mod overrides;
 pub mod pubsub;
 pub mod registry;

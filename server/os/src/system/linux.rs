@@ -1,13 +1,18 @@
 //! Linux's own calls and files.
-#![expect(unsafe_code, reason = "prctl and mremap have no safe form")]
+#![expect(
+    unsafe_code,
+    reason = "prctl, mremap and these socket options have no safe form"
+)]
 
 use std::ffi::{c_int, c_void};
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::OwnedFd;
+use std::mem::MaybeUninit;
+use std::os::fd::{OwnedFd, RawFd};
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::fs::FileExt as _;
 use std::os::unix::net::SocketAddr;
+use std::time::Duration;
 
 use rustix::event::PollFlags;
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -44,6 +49,50 @@ fn bytes_in(file: &str, name: &str) -> Option<u64> {
     let value = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kilobytes: u64 = value.split_whitespace().next()?.parse().ok()?;
     Some(kilobytes * 1024)
+}
+
+/// The kernel's memory for the buffers of a socket, which another thread may own.
+pub fn socket_buffer_bytes(socket: RawFd) -> Option<u64> {
+    let memory = socket_memory(socket)?;
+    let bytes = |place: c_int| u64::from(memory[place as usize]);
+    Some(bytes(libc::SK_MEMINFO_RMEM_ALLOC) + bytes(libc::SK_MEMINFO_WMEM_QUEUED))
+}
+
+/// For how long a TCP socket has sent nothing although it has data to send. `None` for other sockets.
+pub fn send_stall(socket: RawFd) -> Option<Duration> {
+    // SAFETY: the structure consists of integers.
+    let tcp: libc::tcp_info = unsafe { socket_option(socket, libc::IPPROTO_TCP, libc::TCP_INFO) }?;
+    Some(
+        match socket_memory(socket)?[libc::SK_MEMINFO_WMEM_QUEUED as usize] {
+            0 => Duration::ZERO,
+            _ => Duration::from_millis(tcp.tcpi_last_data_sent.into()),
+        },
+    )
+}
+
+fn socket_memory(socket: RawFd) -> Option<[u32; libc::SK_MEMINFO_DROPS as usize]> {
+    // SAFETY: the array consists of integers.
+    unsafe { socket_option(socket, libc::SOL_SOCKET, libc::SO_MEMINFO) }
+}
+
+/// # Safety
+/// Any bytes are a valid `T`.
+unsafe fn socket_option<T>(socket: RawFd, level: c_int, name: c_int) -> Option<T> {
+    let (mut value, mut length) = (
+        MaybeUninit::<T>::zeroed(),
+        size_of::<T>() as libc::socklen_t,
+    );
+    // SAFETY: the call writes at most `length` bytes to `value`, and fails if the number is not an open socket.
+    unsafe {
+        let status = libc::getsockopt(
+            socket,
+            level,
+            name,
+            value.as_mut_ptr().cast(),
+            &raw mut length,
+        );
+        (status == 0).then(|| value.assume_init())
+    }
 }
 
 /// Turns off transparent huge pages for the process. mimalloc never asks for them, but the system may give them to all processes.

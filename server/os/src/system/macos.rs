@@ -3,7 +3,9 @@
 
 use std::ffi::{CStr, c_int};
 use std::mem::MaybeUninit;
+use std::os::fd::RawFd;
 use std::os::unix::net::SocketAddr;
+use std::time::Duration;
 use std::{io, ptr};
 
 use rustix::event::PollFlags;
@@ -52,6 +54,16 @@ pub fn resident_bytes() -> Option<u64> {
         );
         (status == 0).then_some(usage.assume_init().ri_phys_footprint)
     }
+}
+
+/// macOS does not report it.
+pub fn socket_buffer_bytes(_socket: RawFd) -> Option<u64> {
+    None
+}
+
+/// macOS does not report it.
+pub fn send_stall(_socket: RawFd) -> Option<Duration> {
+    None
 }
 
 /// macOS has no transparent huge pages.

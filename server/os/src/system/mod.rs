@@ -27,6 +27,7 @@ cfg_select! {
 pub(crate) use native::remap;
 pub use native::{BOOT_CLOCK, boot_id, input_from_memory, refuse_huge_pages, resident_bytes};
 pub use native::{COARSE_CLOCK, THREAD_USAGE, abstract_address, machine_bytes};
+pub use native::{send_stall, socket_buffer_bytes};
 
 use std::os::fd::{BorrowedFd, FromRawFd as _, OwnedFd, RawFd};
 

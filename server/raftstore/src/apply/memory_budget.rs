@@ -47,8 +47,7 @@ impl MemoryBudget {
     pub(crate) fn check_cache(&mut self, machine_bytes: u64) -> Option<u64> {
         if self.cache_checked.elapsed() >= CACHE_INTERVAL {
             self.cache_checked = Instant::now();
-            self.cache_bytes = system::resident_bytes()
-                .and_then(|resident| resident::cache_budget_bytes(machine_bytes, resident));
+            self.cache_bytes = resident::cache_budget_bytes(machine_bytes);
             if self.cache_bytes.is_some() {
                 allocator::ask_all();
             }

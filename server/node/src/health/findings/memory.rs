@@ -41,13 +41,14 @@ pub fn of_memory(shared: &Shared) -> Vec<Finding> {
         let (problem, advice) = cache::why_held_back(&shared.store.config.load());
         found.push(finding(problem, &advice));
     }
-    let memory = process::memory();
-    if is_nearly(memory.resident_bytes, memory.system_bytes) {
+    let resident_bytes = process::memory().resident_bytes;
+    let machine_bytes = shared.store.config.load().machine_bytes;
+    if is_nearly(resident_bytes, machine_bytes) {
         found.push(finding(
             format!(
-                "The process uses {} of the machine's {} MB.",
-                memory.resident_bytes >> 20,
-                memory.system_bytes >> 20
+                "The process uses {} of the {} MB of its machine or container.",
+                resident_bytes >> 20,
+                machine_bytes >> 20
             ),
             "Set or lower maxmemory. With noeviction, data that does not fit stays on disk.",
         ));

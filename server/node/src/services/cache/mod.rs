@@ -17,8 +17,8 @@ use base::config::kind::{Choice, format_memory};
 use futures_util::future::join_all;
 use keyspace::dataset::{CACHE_SETTING, CacheStatus, ReceivedValues};
 use os::allocator::resident;
+use os::beat;
 use os::logging::Recurring;
-use os::{beat, system};
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::command::SettingChange;
 
@@ -105,9 +105,7 @@ pub fn receive_values(shared: &Arc<Shared>, region: RegionId) -> ReceivedValues 
 fn has_room_for_snapshot(shared: &Shared, region: RegionId, bytes: u64) -> bool {
     /// The next snapshot must be smaller by this part, because the leader's data grows between two reports.
     const SPARE_PARTS: u64 = 8;
-    let machine_bytes = shared.store.config.load().node_limits().machine_bytes;
-    let budget =
-        system::resident_bytes().and_then(|it| resident::cache_budget_bytes(machine_bytes, it));
+    let budget = resident::cache_budget_bytes(shared.store.config.load().machine_bytes);
     if budget.is_none_or(|budget_bytes| bytes <= budget_bytes) {
         return true;
     }
@@ -123,7 +121,7 @@ fn note_lack_of_memory(shared: &Shared) {
     static LACKS_MEMORY: Recurring = Recurring::new();
     let (store, machine_mb) = (
         &shared.store,
-        shared.store.config.load().node_limits().machine_bytes >> 20,
+        shared.store.config.load().machine_bytes >> 20,
     );
     (store.counters.lacked_memory_ms).store(store.time.now_ms(), Ordering::Relaxed);
     LACKS_MEMORY.warn(
