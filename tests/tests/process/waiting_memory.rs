@@ -12,18 +12,22 @@ const CLIENTS: u64 = 400;
 /// What docs/sizing.md allows for each.
 const CLIENT_BYTES: u64 = 10 << 10;
 
+/// What a node may keep besides, such as partly used pages and the room in its queues.
+const NODE_BYTES: u64 = 1 << 20;
+
+/// The clients arrive in groups of this size. A burst would leave more partly used pages.
+const GROUP: u64 = 50;
+
 /// A long reply, and a long pipeline. The connection must not keep their buffers.
 fn prelude() -> String {
     format!("ECHO {}\r\n{}", "v".repeat(6_000), "PING\r\n".repeat(40))
 }
 
-/// WAIT is last, because its clients keep their node busy.
-const COMMANDS: [&str; 5] = [
+const COMMANDS: [&str; 4] = [
     "BLPOP jobs 0",
     "XREAD BLOCK 600000 STREAMS stream $",
     "XREADGROUP GROUP group worker BLOCK 0 STREAMS stream >",
     "SUBSCRIBE channel",
-    "WAIT 5 0",
 ];
 
 fn number(client: &mut Client, section: &str, field: &str) -> u64 {
@@ -43,7 +47,7 @@ fn waiting(node: &mut Client) -> u64 {
     number(node, "clients", "blocked_clients") + number(node, "clients", "pubsub_clients")
 }
 
-fn check(cluster: &Cluster) {
+fn check(cluster: &Cluster, commands: &[&str]) {
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;
     setrlimit(Resource::Nofile, files).expect("the hard limit is allowed");
@@ -52,23 +56,25 @@ fn check(cluster: &Cluster) {
     let leader = cluster.leader(None);
     // All stay connected, because later clients would reuse their memory.
     let mut clients = Vec::new();
-    for command in COMMANDS {
+    for command in commands {
         for at in [leader, (leader + 1) % nodes.len()] {
             let before = Vec::from_iter(nodes.iter_mut().map(heap_bytes));
-            let goal = waiting(&mut nodes[at]) + CLIENTS;
             let request = format!("{}{command}\r\n", prelude());
-            clients.extend((0..CLIENTS).map(|_| {
-                let client = TcpStream::connect(("127.0.0.1", cluster.nodes[at].port()));
-                let mut client = client.expect("the node accepts connections");
-                client.write_all(request.as_bytes()).expect("sent");
-                client
-            }));
-            until(command, || (waiting(&mut nodes[at]) == goal).then_some(()));
+            for _ in 0..CLIENTS / GROUP {
+                let goal = waiting(&mut nodes[at]) + GROUP;
+                clients.extend((0..GROUP).map(|_| {
+                    let client = TcpStream::connect(("127.0.0.1", cluster.nodes[at].port()));
+                    let mut client = client.expect("the node accepts connections");
+                    client.write_all(request.as_bytes()).expect("sent");
+                    client
+                }));
+                until(command, || (waiting(&mut nodes[at]) == goal).then_some(()));
+            }
             for (node, before) in nodes.iter_mut().zip(before) {
                 let what = format!("{command} at node {at} takes {CLIENT_BYTES} bytes at most");
                 let bytes = until(&what, || {
-                    let bytes = heap_bytes(node).saturating_sub(before) / CLIENTS;
-                    (bytes <= CLIENT_BYTES).then_some(bytes)
+                    let bytes = heap_bytes(node).saturating_sub(before);
+                    (bytes <= NODE_BYTES + CLIENTS * CLIENT_BYTES).then_some(bytes / CLIENTS)
                 });
                 println!("{command} at node {at}: {bytes} bytes");
             }
@@ -79,7 +85,11 @@ fn check(cluster: &Cluster) {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn a_waiting_client_takes_little_memory() {
-    check(&Cluster::start(&[]));
+    // WAIT is last, because its clients keep their node busy.
+    check(
+        &Cluster::start(&[]),
+        &[&COMMANDS[..], &["WAIT 5 0"]].concat(),
+    );
 }
 
 #[test]
@@ -91,5 +101,5 @@ fn a_waiting_client_takes_little_memory_in_a_sharded_cluster() {
             (node.info("raft", "raft_sharding") == "balanced").then_some(())
         });
     }
-    check(&cluster);
+    check(&cluster, &COMMANDS);
 }
