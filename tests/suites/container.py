@@ -86,6 +86,10 @@ class Node:
                 pipeline.set(key, "v" * VALUE_BYTES)
             pipeline.execute()
 
+    def refill(self):
+        """An eviction may still be under way, and take keys of the first attempt."""
+        until("the cache is whole", lambda: self.fill() or self.is_whole())
+
     def is_whole(self):
         return self.client.dbsize() == KEYS
 
@@ -157,8 +161,7 @@ def lasting_charges_shrink_the_cache(node):
         node.charge()
         node.resize(1024)
         node.await_checks()
-        node.fill()
-        until("the cache is whole", node.is_whole)
+        node.refill()
         node.charge(**{line: (node.limit_mb - node.resident_mb()) * MB})
         until(f"the cache shrinks for {line}", lambda: not node.is_whole())
     node.charge()
@@ -166,8 +169,8 @@ def lasting_charges_shrink_the_cache(node):
 
 def a_cache_shrinks(node):
     node.resize(2048)
-    node.fill()
-    until("the cache is whole", node.is_whole)
+    node.await_checks()
+    node.refill()
     node.resize(node.resident_mb() - 10)
     until("the process fits into the lowered limit", lambda: not node.is_whole() and node.resident_mb() < node.limit_mb)
     expect(node.client.dbsize() > 0, f"{node.client.dbsize()} of {KEYS} keys are left in a container of {node.limit_mb} MB")
