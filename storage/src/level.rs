@@ -300,6 +300,9 @@ pub const REDIS_8_10: Level = Level(17);
 /// From here on a script or transaction that reaches one of TinyKV's own limits is undone.
 pub const UNDONE_AT_LIMITS: Level = Level(18);
 
+/// From here on a long string that is edited has chunks, and moves and change sets carry only the changed part of any long value.
+pub const PARTIAL_CHANGES: Level = Level(18);
+
 /// From here on RAFT.SWITCH BACK exists, and a replica asks its operator before it copies a primary that has been replaced.
 pub const GUARDED_LINK: Level = Level(18);
 

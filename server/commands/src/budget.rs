@@ -211,7 +211,8 @@ pub(crate) fn reserve_rewrite_of(txn: &mut Txn<'_>, key: &[u8]) -> CommandResult
     reserve_rewrite(txn, key, bytes)
 }
 
-fn flat_bytes_at(txn: &Txn<'_>, key: &[u8]) -> storage::Result<usize> {
+/// The length of the value at `key`, if it is flat. Otherwise 0.
+pub(crate) fn flat_bytes_at(txn: &Txn<'_>, key: &[u8]) -> storage::Result<usize> {
     let view = txn.view();
     let bytes = view.head(key)?.map_or(0, |it| it.flat_bytes());
     view.forget_lookups();

@@ -11,7 +11,7 @@ use keyspace::dataset::{Capture, Checkpoint, CheckpointDone, Dataset, RECORD_FOR
 use parking_lot::{Mutex, RwLock};
 use storage::ids::{LogIndex, Term};
 use storage::proto::command::RaftCmdRequest;
-use storage::snapshot::{CHUNK_BYTES, SnapshotSource, ValueSource, ValueStep};
+use storage::snapshot::{Backlog, CHUNK_BYTES, SnapshotSource, ValueSource, ValueStep};
 use tokio::sync::watch;
 
 use crate::{Machine, definitions};
@@ -102,6 +102,8 @@ pub struct MemoryOnly {
     guards: AtomicUsize,
     awaited_index: AtomicU64,
     snapshot: Mutex<SnapshotOrder>,
+    /// How many snapshots in a row were abandoned because of their backlog.
+    overflows: Arc<AtomicUsize>,
     resets: watch::Sender<u64>,
     /// In any other Region, the state of this node's Root.
     root: Option<Arc<Self>>,
@@ -118,23 +120,43 @@ enum SnapshotOrder {
     Ready(Box<SnapshotSource>),
 }
 
+/// When writes have outrun this many snapshots in a row, they wait for the next one. A single one may have met a stalled receiver.
+const MOST_OVERFLOWS: usize = 2;
+
 /// A capture, with the memory that it reads.
 struct CapturedValues {
     dataset: Arc<RwLock<Dataset>>,
     capture: Capture,
+    overflows: Arc<AtomicUsize>,
 }
 
 impl ValueSource for CapturedValues {
     fn read(&self) -> storage::Result<ValueStep> {
-        self.dataset.read().read_capture(&self.capture)
+        let step = self.dataset.read().read_capture(&self.capture)?;
+        if matches!(step, ValueStep::Done(_)) {
+            self.overflows.store(0, SeqCst);
+        }
+        Ok(step)
     }
 
     fn percent(&self) -> u8 {
         self.capture.percent()
     }
 
-    fn is_congested(&self) -> bool {
-        self.capture.is_congested()
+    fn backlog(&self) -> Backlog {
+        match self.overflows.load(SeqCst) >= MOST_OVERFLOWS {
+            true => Backlog::Critical,
+            false => self.capture.backlog(),
+        }
+    }
+}
+
+impl Drop for CapturedValues {
+    fn drop(&mut self) {
+        match self.capture.has_overflowed() {
+            true => _ = self.overflows.fetch_add(1, SeqCst),
+            false => self.overflows.store(0, SeqCst),
+        }
     }
 }
 
@@ -203,6 +225,11 @@ impl MemoryOnly {
     /// Notes that a snapshot needs a checkpoint that reaches `index`.
     pub fn await_checkpoint(&self, index: LogIndex) {
         self.awaited_index.store(index.get(), SeqCst);
+    }
+
+    /// Whether writes come in bursts that no throttle catches in time, so that they must wait for the next snapshot from memory.
+    pub fn is_outrun(&self) -> bool {
+        self.overflows.load(SeqCst) >= MOST_OVERFLOWS
     }
 
     /// Passes the snapshot from memory that the apply worker has begun, if any, to `use_it`. That returns the index from which on the Peer
@@ -281,6 +308,7 @@ impl Machine {
             let values = Arc::new(CapturedValues {
                 dataset: Arc::clone(&self.dataset),
                 capture,
+                overflows: Arc::clone(&self.memory_only.overflows),
             });
             let (state, region) = (dataset.apply_state().clone(), dataset.region());
             let source = SnapshotSource::from_memory(values, state, region, RECORD_FORMAT);

@@ -5,6 +5,7 @@
 mod array;
 mod backlogs;
 mod bloom;
+mod changes;
 mod cluster;
 mod compact_hashes;
 mod dumps;
@@ -26,6 +27,7 @@ mod reads;
 mod redis;
 mod replay;
 mod replica;
+mod samples;
 mod script_work;
 mod show;
 mod sketches;

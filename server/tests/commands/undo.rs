@@ -37,11 +37,11 @@ fn words(words: &[&str]) -> Arguments {
     words.iter().map(|it| it.as_bytes().to_vec()).collect()
 }
 
-fn line(line: &str) -> Arguments {
+pub(super) fn line(line: &str) -> Arguments {
     words(&Vec::from_iter(line.split(' ')))
 }
 
-fn request(all: &[Arguments]) -> Request {
+pub(super) fn request(all: &[Arguments]) -> Request {
     let mut commands = BytesMut::new();
     for command in all {
         framing::push(
@@ -57,7 +57,14 @@ fn request(all: &[Arguments]) -> Request {
     }
 }
 
-fn script(commands: &[Arguments]) -> Arguments {
+pub(super) fn transaction(commands: &[Arguments]) -> Request {
+    Request {
+        transaction: Some(Box::<Transaction>::default()),
+        ..request(commands)
+    }
+}
+
+pub(super) fn script(commands: &[Arguments]) -> Arguments {
     let mut script = words(&["EVAL", CALLS, "1", "{x}"]);
     for command in commands {
         script.push(command.len().to_string().into());
@@ -75,7 +82,7 @@ fn send(replica: &mut Replica, level: Level, request: Request) -> Bytes {
         .replies
 }
 
-fn sharded(level: Level) -> Replica {
+pub(super) fn sharded(level: Level) -> Replica {
     let mut replica = Replica::new(FIRST_REGION);
     send(
         &mut replica,
@@ -86,15 +93,17 @@ fn sharded(level: Level) -> Replica {
     replica
 }
 
-/// Commands in one slot. Some make flat values that are too large for the write set to copy.
-fn commands(load: &mut Load, most: usize) -> Vec<Arguments> {
+/// Commands in one slot. Some make flat values that are too large for the write set to copy, or give chunks to a string.
+pub(super) fn commands(load: &mut Load, most: usize) -> Vec<Arguments> {
     let count = load.below(most);
     let command = |_| {
         let (key, at) = (["{x}v0", "{x}p0"][load.below(2)], load.below(9000));
         match load.below(24) {
-            0 | 1 => line(&format!("SETRANGE {key} {at} {at}")),
+            0 => line(&format!("SETRANGE {key} {at} {at}")),
+            1 => line(&format!("SETRANGE {key} {} {at}", 3 * at)),
             2 => line(&format!("SET {key} {}", at.to_string().repeat(at / 3))),
             3 => line(&format!("RPUSH {{x}}l0 {}", "e".repeat(at))),
+            4 => line(&format!("PEXPIRE {key} {at}")),
             _ => load.command(Some("x")),
         }
     };

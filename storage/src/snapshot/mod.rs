@@ -36,7 +36,7 @@ pub use format::{RecordFilter, RecordFormat};
 pub use progress::ScanProgress;
 pub use receiver::SnapshotReceiver;
 pub use source::SnapshotSource;
-pub use values::{ValueSink, ValueSource, ValueStep};
+pub use values::{Backlog, ValueSink, ValueSource, ValueStep};
 
 pub(crate) use file::ranges;
 

@@ -25,14 +25,25 @@ pub enum ValueStep {
     Done(Arc<dyn Reader>),
 }
 
+/// How near a [`ValueSource`] is to the limit at which it is abandoned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Backlog {
+    /// Writers may go on.
+    Small,
+    /// Writers must slow down.
+    Large,
+    /// Writers must wait. A short command can add a long value, so no rate is safe.
+    Critical,
+}
+
 /// The values that a partial checkpoint omits, as of its index. They can be read only once.
 pub trait ValueSource: Send + Sync {
     /// Reads the next values, and may block briefly. Fails with [`crate::Error::Abandoned`] if they are no longer available.
     fn read(&self) -> Result<ValueStep>;
     /// An estimate of how much was read, from 0 to 99.
     fn percent(&self) -> u8;
-    /// Whether writers must slow down, or else the snapshot will be abandoned.
-    fn is_congested(&self) -> bool;
+    /// How many values wait because writers have changed them.
+    fn backlog(&self) -> Backlog;
 }
 
 /// Builds the values in the receiver's memory.

@@ -172,7 +172,7 @@ pub(super) fn reserve_edit(
     /// The table of chunks takes one byte for this many bytes of the string.
     const TABLE_PARTS: usize = 512;
     let (longest, growth) = (len.max(end), end.saturating_sub(len));
-    if longest <= ctx.txn.limits().string_max_flat_bytes {
+    if longest <= ctx.txn.limits().string_max_flat_bytes && !has_chunks(ctx, key, len)? {
         budget::reserve_rewrite(ctx.txn, key, len)?;
         return budget::reserve(ctx.txn, growth);
     }
@@ -182,6 +182,12 @@ pub(super) fn reserve_edit(
         places * CHUNK_BYTES + growth / TABLE_PARTS,
         longest,
     )
+}
+
+/// Whether edits have given chunks to the string at `key`, which has `len` bytes.
+#[inline]
+fn has_chunks(ctx: &WriteContext<'_, '_>, key: &[u8], len: usize) -> storage::Result<bool> {
+    Ok(len > ctx.txn.limits().string_max_edited_bytes && budget::flat_bytes_at(ctx.txn, key)? == 0)
 }
 
 /// Like [`index_range`], but an `end` before the string means its first position.

@@ -306,11 +306,7 @@ impl<'b, R: Replica> BatchRun<'b, R> {
                 return self.run_long_scripts().await;
             }
             Obstacle::NeedsEntry => self.goal = Goal::Propose,
-            Obstacle::Throttle => {
-                replica
-                    .sleep(replica.throttle_delay(request).unwrap_or_default())
-                    .await
-            }
+            Obstacle::Throttle => until_unthrottled(replica, request).await,
             Obstacle::Length => batch::check_length(request).await?,
             Obstacle::LargeValue => {
                 let lack = large_values::admit(replica, self.properties, request).await?;
@@ -349,6 +345,20 @@ pub(super) async fn until_released(replica: &impl Replica, request: &Request) ->
         biased;
         () = replica.machine().until_released(batch) => Ok(()),
         () = replica.sleep(LONGEST_WAIT_FOR_HOLD) => Err(Error::Refused { reason: HELD_TOO_LONG.to_owned() }),
+    }
+}
+
+/// Waits as long as the outgoing move asks, or until that move has ended.
+async fn until_unthrottled(replica: &impl Replica, request: &Request) {
+    /// How late a write notices the end.
+    const STEP: Duration = Duration::from_millis(20);
+    let (mut waited, longest) = (Duration::ZERO, replica.throttle_delay(request));
+    while let Some(delay) = replica.throttle_delay(request).min(longest)
+        && waited < delay
+    {
+        let step = STEP.min(delay - waited);
+        replica.sleep(step).await;
+        waited += step;
     }
 }
 

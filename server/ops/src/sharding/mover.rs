@@ -35,6 +35,10 @@ const MANY_CHANGES: usize = 256 << 10;
 /// Each chunk that does not shrink the backlog of changes delays writes to moving slots by this much more, up to `MAX_THROTTLE_DELAY`.
 const THROTTLE_INCREMENT: Duration = Duration::from_millis(1);
 const MAX_THROTTLE_DELAY: Duration = Duration::from_millis(250);
+/// The changes that are sent again may take as many bytes as the first copy, or this many. Then writers wait for the end of the move.
+const LEAST_RESENT_BYTES: u64 = 1 << 20;
+/// The longest wait of a write then. It is well below the timeout of a forwarded request.
+const STOPPING_DELAY: Duration = Duration::from_secs(4);
 
 const ENDED: &str = "a flush or a change of leader interrupted it";
 
@@ -65,6 +69,8 @@ pub struct Mover {
     stage: MoveStage,
     export: Option<Export>,
     chunks: u64,
+    /// The bytes of the first copy, once it is complete.
+    copied_bytes: Option<u64>,
     /// Nothing was left to copy after the last chunk.
     is_close: bool,
     /// The number of changes that waited after the last chunk.
@@ -90,6 +96,7 @@ impl Mover {
             stage: MoveStage::Begin,
             export: None,
             chunks: 0,
+            copied_bytes: None,
             is_close: false,
             changes: 0,
             hold_end_ns: None,
@@ -196,7 +203,12 @@ impl Mover {
             (MoveStage::Copy(_), true) if self.is_close && self.hold_end_ns.is_some() => {
                 MoveStage::Commit
             }
-            (MoveStage::Copy(_), true) if self.is_close => MoveStage::Hold,
+            // No throttle slows cross-Region transactions, but a hold stops them.
+            (MoveStage::Copy(_), true)
+                if self.is_close || (self.hold_end_ns.is_none() && self.times_resent() >= 2) =>
+            {
+                MoveStage::Hold
+            }
             (MoveStage::Expect | MoveStage::Copy(_), true) => MoveStage::Copy(None),
             (MoveStage::Hold, true) => {
                 let limit = FIRST_HOLD
@@ -224,6 +236,13 @@ impl Mover {
         }
     }
 
+    /// How many times the size of the first copy was sent after it.
+    fn times_resent(&self) -> u64 {
+        self.copied_bytes.map_or(0, |copied| {
+            (self.progress.bytes - copied) / copied.max(LEAST_RESENT_BYTES)
+        })
+    }
+
     /// Reads the next chunk. `None` if this replica cannot provide it.
     fn read_chunk(&mut self, source: &Machine) -> storage::Result<Option<MoveChunk>> {
         if self.chunks == 0 {
@@ -249,10 +268,11 @@ impl Mover {
         let Some(exported) = export.next_chunk(lock, self.chunk_bytes, records)? else {
             return Ok(None);
         };
-        let changes = export.changes();
+        let (changes, has_passed) = (export.changes(), export.has_passed());
+        let is_copied = export.has_visited_all();
         if changes >= self.changes
             && !exported.is_complete
-            && (export.has_passed() || changes > MANY_CHANGES)
+            && (has_passed || changes > MANY_CHANGES)
         {
             self.progress.throttle =
                 (self.progress.throttle + THROTTLE_INCREMENT).min(MAX_THROTTLE_DELAY);
@@ -274,6 +294,12 @@ impl Mover {
         };
         self.chunks += 1;
         self.progress.bytes += chunk.encoded_len() as u64;
+        if is_copied {
+            self.copied_bytes.get_or_insert(self.progress.bytes);
+        }
+        if self.times_resent() >= 1 {
+            self.progress.throttle = STOPPING_DELAY;
+        }
         Ok(Some(chunk))
     }
 }

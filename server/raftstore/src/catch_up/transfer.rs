@@ -17,7 +17,7 @@ use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, SnapshotStatus};
 use storage::ids::{LogIndex, StoreId};
 use storage::proto::command::{RaftMessage, SnapshotArrival};
-use storage::snapshot::{ReceivedSnapshot, ValueSource};
+use storage::snapshot::{Backlog, ReceivedSnapshot, ValueSource};
 
 use crate::catch_up::{Lagging, SECOND_NS};
 use crate::peer::ready::Outbox;
@@ -66,12 +66,12 @@ impl Transfers {
         }
     }
 
-    /// Whether writes outrun the snapshot from memory that goes to this node.
-    pub(crate) fn is_congested(&self, to: StoreId) -> bool {
+    /// How far writes are ahead of the snapshot from memory that goes to this node.
+    pub(crate) fn backlog(&self, to: StoreId) -> Backlog {
         let values = self.outgoing.get(&to).and_then(|it| it.values.as_ref());
         values
             .and_then(Weak::upgrade)
-            .is_some_and(|it| it.is_congested())
+            .map_or(Backlog::Small, |it| it.backlog())
     }
 
     /// Has the driver stop the snapshots that are of no use.

@@ -3,7 +3,7 @@
 //! | a member | the log may grow by |
 //! |---|---|
 //! | receives or installs a snapshot | the room that is left in the log, spread over the snapshot's expected total time |
-//! | receives a snapshot from memory that writes outrun | half of what the member receives |
+//! | receives a snapshot from memory that writes outrun | half of what the member receives; nothing if the backlog is critical |
 //! | reads the log | two thirds of what it reads |
 //! | is stalled | any amount |
 //!
@@ -12,6 +12,8 @@
 //! keys overtake the queue. Any other request without commands, such as a pause, releases all earlier proposals too.
 
 use std::collections::VecDeque;
+
+use storage::snapshot::Backlog;
 
 use crate::catch_up::{CatchUpStage, Lagging, SECOND_NS};
 use crate::peer::Peer;
@@ -64,11 +66,15 @@ impl Peer {
         let now_ns = now.monotonic_ns;
         let listed = self.catch_ups.iter().filter(|_| self.is_leader());
         let rates = listed.flat_map(|(store, lagging)| {
-            let is_congested = self.transfers.is_congested(*store);
-            let of_backlog = is_congested.then(|| lagging.half_of_snapshot_speed(now_ns));
-            [self.rate_for(lagging, now_ns), of_backlog.flatten()]
+            let of_backlog = match self.transfers.backlog(*store) {
+                Backlog::Small => None,
+                Backlog::Large => lagging.half_of_snapshot_speed(now_ns),
+                Backlog::Critical => (!lagging.is_stalled(now_ns)).then_some(0),
+            };
+            [self.rate_for(lagging, now_ns), of_backlog]
         });
-        let rate = rates.flatten().min();
+        let of_next_snapshot = self.memory_only.holds_writers.then_some(0);
+        let rate = rates.flatten().chain(of_next_snapshot).min();
         let offset = self.log_end_offset();
         let throttle = &mut self.flow.throttle;
         let passed_ns =
@@ -151,7 +157,7 @@ impl Peer {
         if !throttle.waiting_ns.is_empty() && throttle.waited_ns.replace(now_ns).is_none() {
             tracing::warn!(
                 "writes are slowed, at first to {} KB/s, so that a node can catch up. RAFT.INFO shows the node and its progress",
-                rate.div_ceil(1 << 10)
+                rate.div_ceil(1 << 10).max(1)
             );
         }
         released
@@ -160,7 +166,8 @@ impl Peer {
     /// The rate in bytes per second, if writers have had to wait for it lately.
     pub(crate) fn slowed_to(&self) -> Option<u64> {
         let is_recent = |waited_ns: u64| self.last_tick_ns < waited_ns + SHOWN_NS;
-        let rate = self.flow.throttle.bytes_per_second;
+        // To those who read it, 0 means no limit.
+        let rate = self.flow.throttle.bytes_per_second.map(|it| it.max(1));
         rate.filter(|_| self.flow.throttle.waited_ns.is_some_and(is_recent))
     }
 

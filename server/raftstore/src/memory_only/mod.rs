@@ -46,6 +46,8 @@ pub(crate) struct MemoryOnlyState {
     has_ticked: bool,
     /// The log after this index is kept for a snapshot from memory that is not under way yet.
     pub(crate) snapshot_index: Option<LogIndex>,
+    /// Writers wait for that snapshot, because they have outrun earlier ones.
+    pub(crate) holds_writers: bool,
     pub(crate) contacts: votes::Contacts,
 }
 

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | the receiver, the sender or the connection fails | the receiver frees what has arrived, and gets a new snapshot |
 //! | the sender loses its leadership | it keeps sending if the new leader's log continues from the snapshot (`catch_up::transfer`) |
-//! | writes outrun the transfer | they are throttled (`flow_control::throttle`); if that does not help, the transfer starts over |
+//! | writes outrun the transfer | they are throttled (`flow_control::throttle`); if that does not help, the transfer starts over. After the second time, writes wait for it |
 //! | a large database is flushed, or the sender saves its keys | the transfer starts over |
 //! | the receiver crashes during the installation, or later | it has the partial checkpoint, and is a witness again |
 
@@ -24,6 +24,7 @@ impl Peer {
         let (storage, applied) = (self.raft.storage_mut(), self.applied);
         storage.send_from_memory(is_on);
         let state = &mut self.memory_only;
+        state.holds_writers = requested.is_some() && shared.is_outrun();
         state.wakes_worker |= shared.order_snapshot(|source| {
             let offered = requested.map(|index| storage.offer_from_memory(source, index));
             if offered.is_none() {

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use prost::Message;
 use storage::ids::{FIRST_REGION, LogIndex, Term};
 use storage::level::{self, Level};
-use storage::proto::command::{RaftCmdRequest, Request, Transaction};
+use storage::proto::command::{RaftCmdRequest, Request};
 
-use super::{SEEDS, START_MS, line, request, script, sharded, state, words};
+use super::{SEEDS, START_MS, line, request, script, sharded, state, transaction, words};
 use crate::commands::load::{Load, comparable, entry, is_memory_only, seeds};
 use crate::commands::private::{key_events, run_privately};
 use crate::commands::random::{Arguments, text};
@@ -30,13 +30,6 @@ fn unsharded() -> Replica {
     let mut replica = Replica::new(FIRST_REGION);
     replica.append(&limited(START_MS, Vec::new()));
     replica
-}
-
-pub(super) fn transaction(commands: &[Arguments]) -> Request {
-    Request {
-        transaction: Some(Box::<Transaction>::default()),
-        ..request(commands)
-    }
 }
 
 /// Commands of which the last needs more memory than the tests allow.

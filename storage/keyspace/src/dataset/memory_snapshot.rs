@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use storage::ids::{ALL_DB_COUNT, LogIndex};
-use storage::snapshot::{ValueSink, ValueStep};
+use storage::snapshot::{Backlog, ValueSink, ValueStep};
 use storage::{Error, Result};
 
 use super::Dataset;
@@ -35,9 +35,14 @@ pub struct Capture {
 }
 
 impl Capture {
-    /// Whether so many changed values wait to be read that writers should slow down.
-    pub fn is_congested(&self) -> bool {
-        self.state.lock().is_congested()
+    /// How many changed values wait to be read.
+    pub fn backlog(&self) -> Backlog {
+        self.state.lock().backlog()
+    }
+
+    /// Whether it was abandoned because too many of them waited.
+    pub fn has_overflowed(&self) -> bool {
+        self.state.lock().has_overflowed()
     }
 
     /// An estimate of how much was read, from 0 to 99.

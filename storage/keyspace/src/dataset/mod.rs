@@ -61,7 +61,6 @@ mod view;
 mod warm;
 mod watch;
 
-use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -189,8 +188,6 @@ pub struct Dataset {
     primary: Option<Primary>,
     shard: Arc<Shard>,
     commits: Arc<CommitState>,
-    /// Records that were built for the reads of the present hold, newest first. Their collections are only in memory.
-    held_records: Mutex<VecDeque<Arc<checkpoint::copies::CopySnapshot>>>,
     /// `Some` in a private data set.
     private: Option<Box<private::Notes>>,
     /// In a read snapshot or a private data set: the search indexes of its Region, by logical database.
@@ -299,7 +296,6 @@ impl Dataset {
             primary: None,
             shard: Arc::new(Shard::new(region)),
             commits: Arc::default(),
-            held_records: Mutex::default(),
             private: None,
             lent_indexes: Vec::new(),
             moving: sharded::Moving::default(),

@@ -137,7 +137,6 @@ impl Dataset {
         }
         self.residency.loads.forget_due();
         self.uploads.clear();
-        self.held_records.get_mut().clear();
         self.moving = Moving::default();
         self.checked = None;
     }

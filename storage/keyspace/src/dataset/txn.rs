@@ -3,6 +3,7 @@
 mod arrival;
 mod catalog;
 mod change_set;
+mod changed_elements;
 mod collections;
 mod discards;
 mod fields;
@@ -29,6 +30,7 @@ use storage::proto::command::WatchedKey;
 use storage::proto::store::JsonModule;
 use storage::random;
 
+pub(super) use self::loaded::LoadedKeys;
 pub use self::too_large::SourceKey;
 use super::Dataset;
 use super::checkpoint::uploads::PendingUpload;
@@ -102,7 +104,7 @@ pub struct Txn<'a> {
     limits: Limits,
     series_defaults: Option<&'a SeriesDefaults>,
     reserved: reserved::Reserved,
-    loaded: loaded::LoadedKeys,
+    loaded: LoadedKeys,
     /// The memory of the collections that this entry has copied.
     copied_bytes: u64,
     incarnations: Incarnations,
@@ -149,7 +151,7 @@ impl<'a> Txn<'a> {
             limits: Limits::default(),
             series_defaults: None,
             reserved: reserved::Reserved::default(),
-            loaded: loaded::LoadedKeys::default(),
+            loaded: LoadedKeys::default(),
             copied_bytes: 0,
             incarnations: Incarnations { index, begun: 0 },
             removable_fields: fields::REMOVED_FIELDS,

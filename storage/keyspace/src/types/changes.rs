@@ -1,9 +1,10 @@
 //! The difference between two states of a large collection, as records.
 //!
-//! It has the form in which every type already stores and loads its elements, so it needs no code for a type. A savepoint uses it for the
-//! way back to the former state of a collection that has no records on disk. The way forward to a newer state has the same form.
+//! It has the form in which every type already stores and loads its elements, so it needs no code for a type. Savepoints and snapshots from
+//! memory use it for the way back to a former state. Moves and cross-Region transactions use it for the way forward.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
@@ -12,22 +13,47 @@ use super::edit::Records;
 
 /// The hash and the rest of a record's key.
 type Key = SmallVec<u8, 32>;
+type Record = SmallVec<u8, 16>;
 
 /// The records that lead to another state. The first record that is noted for a key stays.
 #[derive(Default)]
 pub(crate) struct RecordChanges {
     /// `None`: the other state has no such record.
-    records: BTreeMap<Key, Option<SmallVec<u8, 16>>>,
+    records: BTreeMap<Key, Option<Record>>,
     /// They are all records of the other state, so they need no collection to start from.
     pub(crate) is_whole: bool,
+    bytes: usize,
 }
+
+/// The memory of a record in the tree, besides its bytes.
+const RECORD_BYTES: usize = 96;
 
 impl RecordChanges {
     /// Notes the record of an element in the other state, as the parts of its value.
     pub(crate) fn note(&mut self, hash: u32, rest: &[u8], record: Option<&[&[u8]]>) {
-        self.records
-            .entry(concat(&[&hash.to_be_bytes(), rest]))
-            .or_insert_with(|| record.map(concat));
+        self.note_first(concat(&[&hash.to_be_bytes(), rest]), || record.map(concat));
+    }
+
+    fn note_first(&mut self, key: Key, record: impl FnOnce() -> Option<Record>) {
+        if let Entry::Vacant(vacant) = self.records.entry(key) {
+            let record = record();
+            self.bytes +=
+                RECORD_BYTES + vacant.key().len() + record.as_ref().map_or(0, |it| it.len());
+            vacant.insert(record);
+        }
+    }
+
+    /// Adds the way back from a later state to the one that these changes have started from.
+    pub(crate) fn extend(&mut self, later: &Self) {
+        for (key, record) in &later.records {
+            self.note_first(key.clone(), || record.clone());
+        }
+        self.is_whole |= later.is_whole;
+    }
+
+    /// About the memory that they take.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.bytes
     }
 
     /// The keys and records, in the order that [`super::Large::set_record`] requires.

@@ -43,7 +43,7 @@ pub(crate) trait Records {
     fn warm(&self, _keys: &mut dyn Iterator<Item = (u32, &[u8])>) {}
     /// See [`Edit::overwrites`].
     fn overwrites(&mut self, _string: &[u8], _range: Range<usize>) {}
-    /// Collects the former records for a savepoint, if nothing else has them. See [`Edit::save_former`].
+    /// Collects the former records for a savepoint or a snapshot, if nothing else has them. See [`Edit::save_former`].
     fn former(&mut self) -> Option<&mut RecordChanges> {
         None
     }

@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use super::arena::{Address, Arena, Element, STEP_ELEMENTS};
 use super::blocks::Block;
 use super::edit::Edit;
+use super::span::KeySpan;
 use super::table::{Cursors, HashRange, LookupStage, Segment, Table, TableOrder};
 
 /// Elements by the keyed hash of their key.
@@ -142,6 +143,22 @@ impl ElementTable {
             TableOrder::Any => Box::new(self.iter()),
             TableOrder::Common => Box::new(self.at(self.addresses.sorted(self.by_key()))),
         }
+    }
+
+    /// The elements that `span` asks for, with their hashes, and the others of their segments.
+    pub(super) fn in_span(&self, span: KeySpan<'_>) -> Vec<(u32, Element<'_>)> {
+        let HashRange { first, last } = span.hashes();
+        // Elements with the first hash may lie before the span.
+        let enough = span.most.saturating_add(self.with_hash(first).count());
+        let mut found = Vec::new();
+        for segment in self.addresses.segments_between(first, last) {
+            let inside = segment.hashed().filter(|it| (first..=last).contains(&it.0));
+            found.extend(inside.map(|(hash, address)| (hash, self.arena.get(*address))));
+            if found.len() >= enough && !span.backwards {
+                break;
+            }
+        }
+        found
     }
 
     /// [`Table::scan`] with a client's cursor, which is 0 at the start and at the end.

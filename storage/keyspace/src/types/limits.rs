@@ -42,6 +42,9 @@ pub struct Limits {
     pub stream_load_max_bytes: usize,
     /// Bytes of the longest string that is not in chunks. No directive: it follows from the [level](storage::level) in force.
     pub string_max_flat_bytes: usize,
+    /// The same for a string that is changed in place. A change of a flat value costs all of it in a checkpoint, a snapshot, a move or a
+    /// cross-Region transaction. A HyperLogLog is shorter than this.
+    pub string_max_edited_bytes: usize,
     /// Whether entries of a stream that are delivered in one millisecond keep their order. It follows from the level too.
     pub stream_has_turns: bool,
     /// A trim removes a node that it leaves without entries. Redis 8 refuses a payload with such a node.
@@ -73,6 +76,7 @@ impl Default for Limits {
             load_max_bytes: usize::MAX,
             stream_load_max_bytes: usize::MAX,
             string_max_flat_bytes: 1 << 20,
+            string_max_edited_bytes: 16 << 10,
             stream_has_turns: true,
             stream_drops_empty_nodes: true,
             tables_merge: true,
@@ -98,6 +102,12 @@ impl Limits {
             }
         }
         limits
+    }
+
+    /// Whether a flat string stays flat if an edit leaves it with `len` bytes.
+    #[inline]
+    pub(crate) fn keeps_flat(&self, len: usize) -> bool {
+        len <= self.string_max_edited_bytes.min(self.string_max_flat_bytes)
     }
 
     /// The memory for delivering `count` entries of a stream, whose reply takes `reply_bytes`.

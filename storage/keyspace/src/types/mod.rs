@@ -15,7 +15,7 @@
 //! | `arena`, `element_table` | the elements of a large set, hash or sorted set: their bytes, and their table |
 //! | `multiset` | the order of expiries |
 //! | `edit` | the context of a change, which also collects its records |
-//! | `changes` | the records by which two states of a large collection differ |
+//! | `changes`, `span` | the records by which two states of a large collection differ; a range of its records |
 //! | `size` | what a collection's own record says about its size |
 //! | `codec` | what the RDB encodings of all types share |
 //! | `room`, `blocks` | copies that take as much memory as the original; allocations, and how they are moved |
@@ -56,6 +56,7 @@ mod score;
 pub mod series;
 mod set;
 mod size;
+mod span;
 pub mod stream;
 mod string;
 pub mod suggestions;
@@ -89,6 +90,7 @@ pub use quicklist::QuickList;
 pub(crate) use quicklist::{AbsentRun, JOINED_MAX_BYTES, ListEnds};
 pub use set::{Set, SetRef, SetTable};
 pub(crate) use size::Size;
+pub(crate) use span::KeySpan;
 pub(crate) use string::{CHUNK_BYTES, len_of_meta, numbers};
 pub use string::{ChunkedString, StringRef, StringValue};
 pub(crate) use zset::score_bounds_of_meta;
@@ -214,6 +216,15 @@ pub(crate) trait Large: Sized {
 
     /// Puts every element, after [`Edit::begin`].
     fn write_all(&self, edit: &mut Edit<'_>);
+
+    /// Puts the elements that `span` asks for, and perhaps a few more. They include all that [`Self::set_record`] changes for its keys.
+    fn write_span(&self, span: KeySpan<'_>, edit: &mut Edit<'_>);
+
+    /// The same for a span of the order of expiries.
+    fn write_expiries(&self, _span: KeySpan<'_>, _edit: &mut Edit<'_>) {}
+
+    /// Does one step of freeing the memory that [`Self::set_record`] has left unused.
+    fn tidy(&mut self, _edit: &Edit<'_>) {}
 
     /// Puts the record that a change has deferred, because more changes of it may follow. For a list or stream, that is a node.
     fn write_unwritten(&mut self, _edit: &mut Edit<'_>) {}

@@ -12,6 +12,7 @@ use super::intset::{Intset, IntsetRef};
 use super::item::Item;
 use super::kind::{Encoding, parse_int};
 use super::listpack::{self, Listpack, ListpackRef};
+use super::span::KeySpan;
 use super::table::{Cursors, HashRange, LookupStage, TableOrder};
 use super::{
     Block, Collection, DigestFn, Draw, Drawn, Elements, Large, Layout, Missing, Parts, Size,
@@ -441,6 +442,16 @@ impl Large for SetTable {
         for Element { key: member, .. } in self.members.iter() {
             edit.put(edit.hash(member), member, &[]);
         }
+    }
+
+    fn write_span(&self, span: KeySpan<'_>, edit: &mut Edit<'_>) {
+        for (hash, element) in self.members.in_span(span) {
+            edit.put(hash, element.key, &[]);
+        }
+    }
+
+    fn tidy(&mut self, edit: &Edit<'_>) {
+        self.members.compact(edit, |_, _| ());
     }
 
     #[inline]

@@ -479,7 +479,11 @@ impl<T> Table<T> {
     }
 
     /// The segments that hold the hashes from `first` to `last`, in ascending order of hashes.
-    fn segments_between(&self, first: u32, last: u32) -> impl Iterator<Item = &Segment<T>> {
+    pub(super) fn segments_between(
+        &self,
+        first: u32,
+        last: u32,
+    ) -> impl Iterator<Item = &Segment<T>> {
         let (one, many) = match self {
             Self::One(segment) => (Some(segment), None),
             Self::Many(directory) => (None, Some(directory.segments_between(first, last))),

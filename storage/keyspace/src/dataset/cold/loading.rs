@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use storage::ids::{DbIndex, LogIndex};
-use storage::proto::shard::MovedKey;
 use storage::{Result, level};
 
 use super::footprint;
@@ -184,17 +183,6 @@ impl Loaded {
 }
 
 impl ChangedElements {
-    /// The changes that an export has for the collection at `place`. `None` if a long element is deleted: its truncated key cannot name it.
-    pub(crate) fn of_moved(place: ElementPlace, moved: &MovedKey) -> Option<Self> {
-        let elements = moved.elements.iter().filter(|it| !it.is_expiry);
-        let changes = elements.map(|it| {
-            let key = Bytes::from([&place.prefix()[..], &it.key].concat());
-            let is_named = it.record.is_some() || !RecordKey::of_element(&key)?.is_cut();
-            is_named.then(|| (key, it.record.clone()))
-        });
-        changes.collect::<Option<_>>().map(Self)
-    }
-
     /// Applies them in the order that `Large::set_record` requires.
     pub(crate) fn apply_to(&self, object: &mut LargeValue) -> Result<()> {
         let Self(changes) = self;

@@ -14,8 +14,8 @@ use crate::dataset::format::record::{
 };
 use crate::types::table::{HashRange, LookupStage};
 use crate::types::{
-    self, Block, Collection, Draw, Edit, Elements, Encoding, Hash, KeyHasher, Kind, Large, Limits,
-    Missing, RecordChanges, Records, Size, collected, expiries_of_meta,
+    self, Block, Collection, Draw, Edit, Elements, Encoding, Hash, KeyHasher, KeySpan, Kind, Large,
+    Limits, Missing, RecordChanges, Records, Size, collected, expiries_of_meta, split_key,
 };
 
 /// The memory of an *ordinary* collection, at most. Writing or copying all of it takes a few milliseconds.
@@ -77,6 +77,21 @@ macro_rules! large_values {
             /// Puts every element's record.
             pub(crate) fn write_all(&self, edit: &mut Edit<'_>) {
                 match self { $(Self::$name(object) => object.write_all(edit),)* }
+            }
+
+            /// See [`Large::write_span`].
+            pub(crate) fn write_span(&self, span: KeySpan<'_>, edit: &mut Edit<'_>) {
+                match self { $(Self::$name(object) => object.write_span(span, edit),)* }
+            }
+
+            /// See [`Large::write_expiries`].
+            pub(crate) fn write_expiries(&self, span: KeySpan<'_>, edit: &mut Edit<'_>) {
+                match self { $(Self::$name(object) => object.write_expiries(span, edit),)* }
+            }
+
+            /// See [`Large::tidy`].
+            fn tidy(&mut self, edit: &Edit<'_>) {
+                match self { $(Self::$name(object) => object.tidy(edit),)* }
             }
 
             /// The hash ranges that a part still lacks for `draw`, from [`Large::missing_for`].
@@ -198,19 +213,30 @@ impl LargeValue {
         hasher: &KeyHasher,
         place: ElementPlace,
     ) {
-        // No incarnation begins or ends.
-        let (index, begun) = (LogIndex(0), 0);
-        let mut records = ElementRecords {
-            write_set,
-            dead: &mut Vec::new(),
-            hasher,
-            incarnations: &mut Incarnations { index, begun },
-            db: place.db,
-            slot: place.slot,
-            place: Some(place),
-            omits: false,
-        };
-        self.write_all(&mut Edit::new(&Limits::default(), hasher, 0, &mut records));
+        with_records(write_set, hasher, place, |edit| self.write_all(edit));
+    }
+
+    /// Goes over to the state that `changes` and `meta` describe. Only the former records are reported to `edit`.
+    pub(crate) fn apply(
+        &mut self,
+        changes: &RecordChanges,
+        meta: &[u8],
+        edit: &mut Edit<'_>,
+    ) -> Result<()> {
+        edit.save_former(|former| {
+            for (key, _) in changes.iter() {
+                self.write_span(KeySpan::before(&[key, &[0]].concat()), former);
+                // This counts only if the record has not been put.
+                if let Ok((hash, rest)) = split_key(key) {
+                    former.delete(hash, rest);
+                }
+            }
+        });
+        for (key, record) in changes.iter() {
+            self.set_record(key, record)?;
+            self.tidy(edit);
+        }
+        self.finish(meta)
     }
 
     /// Unwraps the collection if this is the only reference, and copies it otherwise.
@@ -223,6 +249,28 @@ impl LargeValue {
     pub(crate) fn read<C: IsCollected>(&self) -> Option<C::Ref<'_>> {
         C::large(self).map(C::large_ref)
     }
+}
+
+/// Lets `write` put records of the collection at `place`, outside of any entry.
+pub(crate) fn with_records<R>(
+    write_set: &mut WriteSet,
+    hasher: &KeyHasher,
+    place: ElementPlace,
+    write: impl FnOnce(&mut Edit<'_>) -> R,
+) -> R {
+    // No incarnation begins or ends.
+    let (index, begun) = (LogIndex(0), 0);
+    let mut records = ElementRecords {
+        write_set,
+        dead: &mut Vec::new(),
+        hasher,
+        incarnations: &mut Incarnations { index, begun },
+        db: place.db,
+        slot: place.slot,
+        place: Some(place),
+        omits: false,
+    };
+    write(&mut Edit::new(&Limits::default(), hasher, 0, &mut records))
 }
 
 /// A type of collection that the data set can hold.
@@ -356,6 +404,41 @@ impl ElementRecords<'_> {
     fn recorded(&self) -> Option<ElementPlace> {
         self.place.filter(|place| place.has_records())
     }
+
+    /// Passes a change of a collection without records to the move that copies it, if there is one.
+    #[inline]
+    fn note_omitted(&self, hash: u32, rest: &[u8], value: Option<&[&[u8]]>) {
+        if self.write_set.departures.is_some() {
+            self.note_departure(self.place, hash, rest, value);
+        }
+    }
+
+    /// The same for the order of expiries.
+    #[inline]
+    fn note_omitted_expiry(&self, at_ms: u64, hash: u32, rest: &[u8], exists: bool) {
+        if self.write_set.departures.is_some() {
+            let (hash, rest) = record::order::expiry_key(at_ms, hash, rest);
+            let place = self.place.map(ElementPlace::expiries);
+            self.note_departure(place, hash, &rest, exists.then_some(&[]));
+        }
+    }
+
+    #[cold]
+    fn note_departure(
+        &self,
+        place: Option<ElementPlace>,
+        hash: u32,
+        rest: &[u8],
+        value: Option<&[&[u8]]>,
+    ) {
+        if let Some(place) = place {
+            let key = RecordKey::element(self.hasher, place, hash, rest);
+            let record =
+                |parts: &[&[u8]]| [&record::element_head(rest)[..], &parts.concat()].concat();
+            self.write_set
+                .note_omitted(&key, || value.map(|parts| record(parts).into()));
+        }
+    }
 }
 
 impl Records for ElementRecords<'_> {
@@ -372,7 +455,7 @@ impl Records for ElementRecords<'_> {
     fn put(&mut self, hash: u32, rest: &[u8], value: &[&[u8]], is_new: bool) {
         debug_assert!(self.place.is_some(), "a flat collection has one record");
         let Some(place) = self.recorded() else {
-            return;
+            return self.note_omitted(hash, rest, Some(value));
         };
         let key = RecordKey::element(self.hasher, place, hash, rest);
         let head = record::element_head(rest);
@@ -409,51 +492,57 @@ impl Records for ElementRecords<'_> {
     }
 
     fn put_shared(&mut self, hash: u32, value: &Arc<Vec<u8>>) {
-        if let Some(place) = self.recorded() {
-            let key = RecordKey::element(self.hasher, place, hash, &[]);
-            let head = record::element_head(&[]);
-            self.write_set.put_shared(&key, head, Arc::clone(value));
-        }
+        let Some(place) = self.recorded() else {
+            return self.note_omitted(hash, &[], Some(&[value]));
+        };
+        let key = RecordKey::element(self.hasher, place, hash, &[]);
+        let head = record::element_head(&[]);
+        self.write_set.put_shared(&key, head, Arc::clone(value));
     }
 
     fn delete(&mut self, hash: u32, rest: &[u8]) {
-        if let Some(place) = self.recorded() {
-            let key = RecordKey::element(self.hasher, place, hash, rest);
-            self.write_set.delete(&key);
-        }
+        let Some(place) = self.recorded() else {
+            return self.note_omitted(hash, rest, None);
+        };
+        let key = RecordKey::element(self.hasher, place, hash, rest);
+        self.write_set.delete(&key);
     }
 
     fn put_score(&mut self, hash: u32, member: &[u8], score: f64, old: Option<f64>) {
-        if let Some(place) = self.recorded() {
-            let key = RecordKey::element(self.hasher, place, hash, member);
-            let head = record::element_head(member);
-            self.write_set.put_score(&key, &head, score, old);
-        }
+        let Some(place) = self.recorded() else {
+            return self.note_omitted(hash, member, Some(&[&score.to_le_bytes()]));
+        };
+        let key = RecordKey::element(self.hasher, place, hash, member);
+        let head = record::element_head(member);
+        self.write_set.put_score(&key, &head, score, old);
     }
 
     fn delete_score(&mut self, hash: u32, member: &[u8], old: f64) {
-        if let Some(place) = self.recorded() {
-            let key = RecordKey::element(self.hasher, place, hash, member);
-            let head = record::element_head(member);
-            self.write_set.delete_score(&key, head.len(), old);
-        }
+        let Some(place) = self.recorded() else {
+            return self.note_omitted(hash, member, None);
+        };
+        let key = RecordKey::element(self.hasher, place, hash, member);
+        let head = record::element_head(member);
+        self.write_set.delete_score(&key, head.len(), old);
     }
 
     fn put_expiry(&mut self, at_ms: u64, hash: u32, rest: &[u8]) {
-        if let Some(place) = self.recorded() {
-            let (hash, rest) = record::order::expiry_key(at_ms, hash, rest);
-            let key = RecordKey::element(self.hasher, place.expiries(), hash, &rest);
-            self.write_set
-                .put(&key, &[&record::element_head(&rest)], true);
-        }
+        let Some(place) = self.recorded() else {
+            return self.note_omitted_expiry(at_ms, hash, rest, true);
+        };
+        let (hash, rest) = record::order::expiry_key(at_ms, hash, rest);
+        let key = RecordKey::element(self.hasher, place.expiries(), hash, &rest);
+        self.write_set
+            .put(&key, &[&record::element_head(&rest)], true);
     }
 
     fn delete_expiry(&mut self, at_ms: u64, hash: u32, rest: &[u8]) {
-        if let Some(place) = self.recorded() {
-            let (hash, rest) = record::order::expiry_key(at_ms, hash, rest);
-            let key = RecordKey::element(self.hasher, place.expiries(), hash, &rest);
-            self.write_set.delete(&key);
-        }
+        let Some(place) = self.recorded() else {
+            return self.note_omitted_expiry(at_ms, hash, rest, false);
+        };
+        let (hash, rest) = record::order::expiry_key(at_ms, hash, rest);
+        let key = RecordKey::element(self.hasher, place.expiries(), hash, &rest);
+        self.write_set.delete(&key);
     }
 
     fn end(&mut self) {

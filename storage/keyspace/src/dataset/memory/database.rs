@@ -12,6 +12,7 @@ use super::collection;
 use super::counts::SlotCounts;
 use super::entry::{Entry, Flat};
 use super::expiry::ExpiryIndex;
+use super::former::Change;
 use super::kept::{KeptValue, KeptValues};
 use super::labels::LabelIndex;
 use super::slots::SlotTable;
@@ -19,7 +20,7 @@ use crate::dataset::checkpoint::write_set::{Indexes, LARGE_BYTES, SharedValue, W
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, RecordHeader, RecordKey, Stored};
 use crate::types::relations::Relations;
-use crate::types::{Kind, Mover};
+use crate::types::{Kind, Mover, RecordChanges};
 
 /// Objects with more elements than this are freed on another thread. Smaller ones are not worth the message.
 const GARBAGE_MIN_ELEMENTS: usize = 64;
@@ -138,7 +139,7 @@ impl Database {
             self.slots
                 .resize_with(usize::from(SLOT_COUNT), SlotTable::default);
         }
-        self.captures.before_change(&self.slots, at);
+        self.captures.before_change(&self.slots, at, Change::Whole);
         self.expiry.update(None, entry.expire_at_ms(), at);
         self.field_expiry
             .update(None, entry.next_field_expiry_ms(), at);
@@ -152,7 +153,7 @@ impl Database {
 
     /// Takes an entry out of memory. The caller updates the key counts.
     pub(crate) fn take(&mut self, at: Position, key: &[u8]) -> Option<Entry> {
-        self.save_former_value(at, key, false);
+        self.save_former_value(at, key, Change::Whole);
         let (entry, change) = self.slot_mut(at.slot)?.remove(at.hash, has(key))?;
         self.table_bytes = self.table_bytes.wrapping_add_signed(change);
         self.forget(at, &entry);
@@ -160,23 +161,26 @@ impl Database {
         Some(entry)
     }
 
-    /// Lets captures and the savepoint save a value that is about to change, either `in_place` or by leaving its key. Returns its number
-    /// among the kept values, if it is one.
+    /// Lets captures and the savepoint save a value that is about to change. Returns its number among the kept values, if it is one.
     #[inline]
-    fn save_former_value(&mut self, at: Position, key: &[u8], in_place: bool) -> Option<usize> {
-        self.captures.before_change(&self.slots, at);
+    fn save_former_value(&mut self, at: Position, key: &[u8], change: Change) -> Option<usize> {
+        self.captures.before_change(&self.slots, at, change);
         match self.write_set.undo.is_on && self.omits(at) {
-            true => self.save_for_undo(at, key, in_place),
+            true => self.save_for_undo(at, key, change),
             false => None,
         }
     }
 
     /// The undo log restores records, so a value that has none is [kept](super::kept) instead.
     #[inline(never)]
-    fn save_for_undo(&mut self, at: Position, key: &[u8], in_place: bool) -> Option<usize> {
+    fn save_for_undo(&mut self, at: Position, key: &[u8], change: Change) -> Option<usize> {
         let table = self.slots.get_mut(usize::from(at.slot))?;
         let (entry, undo) = (table.find_mut(at.hash, has(key))?, &mut self.write_set.undo);
-        let nth = match self.kept.find(at, key) {
+        let kept = self.kept.find(at, key).or_else(|| match change {
+            Change::Edit => self.kept.attach(at, entry),
+            Change::Expiry | Change::Whole => None,
+        });
+        let nth = match kept {
             Some(nth) => nth,
             None if entry.has_element_records() => return None,
             None if entry.kind() == Kind::String && entry.bytes().len() > LARGE_BYTES => {
@@ -187,24 +191,29 @@ impl Database {
             None if undo.note_without_record(at, key) => self.kept.add(at, entry),
             None => return None,
         };
-        if !in_place {
+        if change == Change::Whole {
             self.kept.get_mut(nth)?.detach(entry);
         }
         Some(nth)
     }
 
-    /// Makes a rollback independent of what happens to the key's collection from now on.
+    /// Makes a rollback and the captures independent of what happens to the key's collection from now on.
     pub(crate) fn detach_from_savepoint(&mut self, at: Position, key: &[u8]) {
-        self.save_former_value(at, key, false);
+        self.save_former_value(at, key, Change::Whole);
+    }
+
+    /// A second entry with the same key and value: see [`Entry::share`]. This is no change.
+    pub(crate) fn share(&mut self, at: Position, key: &[u8]) -> Option<Entry> {
+        self.slot_mut(at.slot)?.find_mut(at.hash, has(key))?.share()
     }
 
     /// Takes the kept values for a rollback, each detached from its key.
     pub(crate) fn take_kept(&mut self) -> Vec<KeptValue> {
         let mut values = self.kept.take();
         for value in &mut values {
-            let table = self.slots.get_mut(usize::from(value.at.slot));
-            let key = value.key.clone();
-            if let Some(entry) = table.and_then(|it| it.find_mut(value.at.hash, has(&key))) {
+            let (at, key) = value.holder().clone();
+            let table = self.slots.get_mut(usize::from(at.slot));
+            if let Some(entry) = table.and_then(|it| it.find_mut(at.hash, has(&key))) {
                 value.detach(entry);
             }
         }
@@ -307,13 +316,15 @@ impl Database {
         key: &[u8],
         change: impl FnOnce(&mut Entry) -> R,
     ) -> Option<R> {
-        self.update_entry(at, key, false, change)
+        self.update_entry(at, key, Change::Whole, change)
     }
 
     /// Sets or clears the expiry of an entry in memory.
     #[inline]
     pub(crate) fn set_expiry(&mut self, at: Position, key: &[u8], expire_at_ms: Option<u64>) {
-        self.update_entry(at, key, true, |entry| entry.set_expire(expire_at_ms));
+        self.update_entry(at, key, Change::Expiry, |entry| {
+            entry.set_expire(expire_at_ms)
+        });
         self.write_set.undo.edited = None;
     }
 
@@ -322,17 +333,17 @@ impl Database {
         &mut self,
         at: Position,
         key: &[u8],
-        keeps_value: bool,
+        extent: Change,
         change: impl FnOnce(&mut Entry) -> R,
     ) -> Option<R> {
-        self.save_former_value(at, key, keeps_value);
+        self.save_former_value(at, key, extent);
         let entry = self
             .slots
             .get_mut(usize::from(at.slot))?
             .find_mut(at.hash, has(key))?;
         let (old_bytes, old_expire) = (entry.allocated_bytes(), entry.expire_at_ms());
         let old_fields = entry.next_field_expiry_ms();
-        before_change(&mut self.write_set, at, entry, keeps_value);
+        before_change(&mut self.write_set, at, entry, extent == Change::Expiry);
         let result = change(entry);
         self.field_expiry
             .update(old_fields, entry.next_field_expiry_ms(), at);
@@ -350,7 +361,7 @@ impl Database {
         key: &[u8],
         change: impl FnOnce(&mut Entry, &mut WriteSet, &mut Vec<ElementPlace>) -> R,
     ) -> Option<R> {
-        let kept = self.save_former_value(at, key, true);
+        let kept = self.save_former_value(at, key, Change::Edit);
         let entry = self
             .slots
             .get_mut(usize::from(at.slot))?
@@ -359,11 +370,19 @@ impl Database {
         let old_fields = entry.next_field_expiry_ms();
         before_change(&mut self.write_set, at, entry, true);
         let mut former = kept.and_then(|nth| self.kept.get_mut(nth)?.open_records());
-        if let Some(former) = &mut former {
+        // A capture needs the former records of this edit, even if the savepoint has older ones.
+        let is_captured = self.captures.follow(at);
+        if is_captured {
+            self.write_set.undo.former = Some(RecordChanges::default());
+        } else if let Some(former) = &mut former {
             self.write_set.undo.former = Some(std::mem::take(*former));
         }
         let result = change(entry, &mut self.write_set, &mut self.dead);
-        if let Some(former) = former {
+        if is_captured {
+            let records = self.write_set.undo.former.take().unwrap_or_default();
+            former.into_iter().for_each(|it| it.extend(&records));
+            self.captures.after_edit(at, entry, &records);
+        } else if let Some(former) = former {
             *former = self.write_set.undo.former.take().unwrap_or_default();
         }
         self.write_set.undo.edited = None;

@@ -1,11 +1,9 @@
 //! A participant's answers to the reads of a private data set. Nothing in them is specific to the replica or the Region.
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use storage::Result;
-use storage::engine::memory::MemoryEngine;
 use storage::ids::{DB_COUNT, DbIndex, Slot};
 use storage::proto::remote::held_query::Of;
 use storage::proto::remote::{
@@ -15,13 +13,12 @@ use storage::proto::shard::MovedKey;
 use storage::shard::{Slots, slot_of};
 
 use crate::dataset::Dataset;
-use crate::dataset::checkpoint::copies::{CopySnapshot, relocate};
-use crate::dataset::checkpoint::write_set::WriteSet;
+use crate::dataset::checkpoint::copies::relocate;
 use crate::dataset::cold::layers::{Layers, RecordOrder};
-use crate::dataset::cold::run::RunBuilder;
 use crate::dataset::cold::walk::{self, Range, WalkedKey};
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, Incarnation, PhysicalDb, RecordKey, order};
+use crate::dataset::memory::entry::Entry;
 use crate::dataset::sharded::export::{self, database_of, malformed};
 use crate::types::{Kind, SortedSet};
 
@@ -34,9 +31,6 @@ pub(super) const COMMON_PLACE: ElementPlace = ElementPlace {
 
 /// A larger value is not copied for a guess.
 const MOST_GUESSED_BYTES: usize = 16 << 10;
-
-/// With `memory-only`, the records of this many collections are kept during a hold. Those of further ones are built again.
-const MOST_KEPT_COLLECTIONS: usize = 8;
 
 /// The slot that a query reads. `None` for the counts.
 pub(super) fn slot_of_query(query: &HeldQuery) -> Option<Slot> {
@@ -119,20 +113,31 @@ impl Dataset {
         let (kind, place) = self
             .collection_at(db, &span.key)?
             .ok_or_else(|| malformed("no such collection"))?;
-        let built = self.records_of_omitted(db, &span.key);
-        let (place, layers) = match &built {
-            Some(records) => (records.place(), Layers::only(&**records)),
-            None => (place, self.layers(place.db).of_collection(place)),
-        };
+        let entry = self
+            .database(db)
+            .find(self.hasher.position(&span.key), &span.key);
+        let omitted = entry
+            .and_then(Entry::collected)
+            .filter(|_| !place.has_records());
+        let place = place.with_records(true);
         let start = relocate(&span.start, COMMON_PLACE, place);
+        let layers = self.layers(place.db).of_collection(place);
         if span.end.is_empty() {
-            let value = RecordKey::of_element(&start).map_or(Ok(None), |key| layers.get(&key))?;
+            let value = match omitted {
+                Some((_, object)) => object.record(&self.hasher, place, &start)?,
+                None => RecordKey::of_element(&start).map_or(Ok(None), |key| layers.get(&key))?,
+            };
             return Ok(Vec::from_iter(value.map(|value| RawRecord {
                 key: span.start.clone(),
                 value,
             })));
         }
         let (middle, end) = (place.end(), relocate(&span.end, COMMON_PLACE, place));
+        let built = omitted.map(|(_, object)| {
+            let most = span.most as usize;
+            object.records_in(&self.hasher, place, &start..&end, span.backwards, most)
+        });
+        let layers = built.as_ref().map_or(layers, |it| Layers::only(it));
         let (start, middle, end) = (&start[..], &middle[..], &end[..]);
         let order = match kind {
             Kind::ZSet => (place, RecordOrder::Score),
@@ -156,26 +161,6 @@ impl Dataset {
             .take(span.most as usize)
             .map(|it| it.map(common))
             .collect()
-    }
-
-    /// Builds the records of the collection at `key`, if it has none. They are kept for the next queries while its slot is held.
-    fn records_of_omitted(&self, db: PhysicalDb, key: &[u8]) -> Option<Arc<CopySnapshot>> {
-        let at = self.hasher.position(key);
-        let (place, object) = self.database(db).find(at, key)?.collected()?;
-        let place = (!place.has_records()).then(|| place.with_records(true))?;
-        let mut kept = self.held_records.lock();
-        if let Some(records) = kept.iter().find(|it| it.place() == place) {
-            return Some(Arc::clone(records));
-        }
-        let (mut write_set, mut run) = (WriteSet::default(), RunBuilder::default());
-        object.write_to(&mut write_set, &self.hasher, place);
-        write_set.records.export(place, &mut run);
-        let records = Arc::new(CopySnapshot::new(place, run, MemoryEngine::new()));
-        if self.commits.holds(Slot(at.slot)) {
-            kept.truncate(MOST_KEPT_COLLECTIONS - 1);
-            kept.push_front(Arc::clone(&records));
-        }
-        Some(records)
     }
 
     /// The records on disk have no ranks, but the tree in memory has.

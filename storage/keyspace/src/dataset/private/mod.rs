@@ -37,6 +37,7 @@ use crate::dataset::format::position::Position;
 use crate::dataset::format::record::PhysicalDb;
 use crate::dataset::memory::counts::SlotCounts;
 use crate::dataset::sharded::export::{Export, database_of};
+use crate::dataset::txn::LoadedKeys;
 use crate::dataset::{Dataset, Digest, KeyEvent, watch};
 
 /// Further uses of keys in one run do not count for eviction.
@@ -72,6 +73,8 @@ pub(super) struct Notes {
     used: Mutex<Vec<u64>>,
     /// The keys that scripts have read. `None` if nobody asks, or they are too many.
     read: Mutex<Option<BTreeSet<Bytes>>>,
+    /// The values that its entries have loaded from the Regions.
+    pub(super) loaded: LoadedKeys,
 }
 
 impl Notes {
@@ -130,6 +133,7 @@ impl PrivateDataset {
             missing: Arc::clone(&source.missing),
             used: Mutex::default(),
             read: Mutex::default(),
+            loaded: LoadedKeys::default(),
         }));
         dataset.applied.applied_index = Self::FIRST_INDEX.get();
         dataset.watches.recent.begin(Self::FIRST_INDEX);

@@ -5,7 +5,8 @@
 //! 3. The source holds the slots, which stops all changes. After the next complete chunk, the target has exactly the source's data.
 //!
 //! A large collection is sent as its element records. It is never loaded, and a change resends only the elements that it has touched.
-//! With `memory-only`, a collection without records is sent whole, like a string.
+//! With `memory-only`, a collection without records is first sent in one piece, and so are all its changes each time. The target can then
+//! keep it in memory. A long string whose expiry has changed is sent without its bytes.
 //!
 //! An export is local to one node, and ends with its process. The move is then aborted.
 
@@ -24,7 +25,7 @@ use storage::{Error, Result, level};
 
 use crate::dataset::Dataset;
 use crate::dataset::checkpoint::copies::CopySnapshot;
-use crate::dataset::checkpoint::write_set::Departures;
+use crate::dataset::checkpoint::write_set::{Departures, KeyChange, LARGE_BYTES};
 use crate::dataset::cold::walk::{self, Range};
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{
@@ -113,7 +114,7 @@ pub struct Export {
     unvisited: VecDeque<(PhysicalDb, Position)>,
     visited_keys: u64,
     /// Keys that wait to be sent. Each is read when its turn comes.
-    due: VecDeque<(PhysicalDb, Vec<u8>)>,
+    due: VecDeque<(PhysicalDb, Vec<u8>, KeyChange)>,
     /// The engine key of the last change that was taken.
     last_change: Vec<u8>,
     copying: Option<Copying>,
@@ -190,6 +191,11 @@ impl Export {
         self.unvisited.is_empty() && self.due.is_empty() && self.copying.is_none()
     }
 
+    /// Whether the pass has ended. Unlike [`Self::has_passed`], it stays true while a changed key is being sent.
+    pub fn has_visited_all(&self) -> bool {
+        !self.last_change.is_empty() || self.has_passed()
+    }
+
     /// The number of changed records that wait.
     pub fn changes(&self) -> usize {
         self.departures.lock().len()
@@ -237,15 +243,20 @@ impl Export {
 
     /// Does the next unit of work. Returns false if nothing is left.
     fn advance(&mut self, dataset: &Dataset, chunk: &mut Exported) -> Result<bool> {
-        if let Some((db, key)) = self.due.pop_front() {
-            self.send(dataset, db, &key, chunk)?;
+        if let Some((db, key, change)) = self.due.pop_front() {
+            let is_expiry = change == KeyChange::Expiry;
+            match is_expiry.then(|| only_expiry(dataset, db, &key)).flatten() {
+                Some(head) => chunk.push(head),
+                None => self.send(dataset, db, &key, chunk)?,
+            }
         } else if let Some((db, from)) = self.unvisited.pop_front() {
             self.visit(dataset, db, from, chunk)?;
         } else {
-            let Some(changed) = self.departures.lock().take_key_after(&self.last_change) else {
+            let next = self.departures.lock().take_key_after(&self.last_change);
+            let Some((changed, change)) = next else {
                 return Ok(false);
             };
-            self.make_due(dataset, &changed)?;
+            self.make_due(dataset, &changed, change)?;
             self.last_change = changed;
         }
         Ok(true)
@@ -272,7 +283,8 @@ impl Export {
                     let name = named(dataset, db, &found.key);
                     chunk.push(moved(name, &found.object, found.object.payload()));
                 } else {
-                    self.due.push_back((db, found.key.into_owned()));
+                    self.due
+                        .push_back((db, found.key.into_owned(), KeyChange::Value));
                 }
             }
             ControlFlow::Continue(())
@@ -281,12 +293,12 @@ impl Export {
     }
 
     /// Queues the key of a changed record for sending.
-    fn make_due(&mut self, dataset: &Dataset, engine_key: &[u8]) -> Result<()> {
+    fn make_due(&mut self, dataset: &Dataset, engine_key: &[u8], change: KeyChange) -> Result<()> {
         let ParsedKey::Meta { db, position, rest } = record::parse_key(engine_key)? else {
             return Ok(());
         };
         if rest.len() < LONG_KEY_BYTES {
-            self.due.push_back((db, rest.to_vec()));
+            self.due.push_back((db, rest.to_vec(), change));
             return Ok(());
         }
         let mut keys = self
@@ -298,7 +310,8 @@ impl Export {
         walk::for_each(dataset, range, |found| {
             keys.insert(found.key.into_owned());
         })?;
-        self.due.extend(keys.into_iter().map(|key| (db, key)));
+        self.due
+            .extend(keys.into_iter().map(|key| (db, key, KeyChange::Value)));
         Ok(())
     }
 
@@ -311,15 +324,7 @@ impl Export {
         chunk: &mut Exported,
     ) -> Result<()> {
         let record_key = RecordKey::new(&dataset.hasher, db, dataset.hasher.position(key), key);
-        let (mut head, mut place) = read(dataset, db, record_key.position, key)?;
-        if place.take_if(|it| !it.has_records()).is_some() {
-            let entry = dataset.database(db).find(record_key.position, key);
-            let encode = |(_, object)| value_stream::encode_elements(object, &dataset.hasher);
-            head.all_elements = entry
-                .and_then(Entry::collected)
-                .map(encode)
-                .map(Bytes::from);
-        }
+        let (mut head, place) = read(dataset, db, record_key.position, key)?;
         if record_key.is_cut() && head.payload.is_some() {
             self.known
                 .long_keys
@@ -342,7 +347,8 @@ impl Export {
             return Ok(());
         };
         self.known.places.insert(engine_key.clone(), place);
-        if sent == Some(place) {
+        let may_go_on = place.has_records() || dataset.level() >= level::PARTIAL_CHANGES;
+        if sent == Some(place) && may_go_on {
             chunk.push(MovedKey {
                 goes_on: true,
                 ..head
@@ -350,6 +356,15 @@ impl Export {
             return send_changes(dataset, place, &mut departures, chunk);
         }
         departures.follow(place, engine_key);
+        let entry = dataset.database(db).find(record_key.position, key);
+        if let Some((_, object)) = entry
+            .and_then(Entry::collected)
+            .filter(|_| !place.has_records())
+        {
+            head.all_elements = Some(value_stream::encode_elements(object, &dataset.hasher).into());
+            chunk.push(head);
+            return Ok(());
+        }
         let elements = dataset.snapshot_elements(place);
         self.copying = Some(Copying {
             head,
@@ -395,17 +410,31 @@ fn send_changes(
     chunk: &mut Exported,
 ) -> Result<()> {
     let layers = dataset.layers(place.db).of_collection(place);
-    while let Some(engine_key) = departures.take_element(place) {
-        let record = RecordKey::of_element(&engine_key)
-            .map(|key| layers.get(&key))
-            .transpose()?;
-        chunk.push_element(place, &engine_key, record.flatten(), true);
-        if chunk.is_full() {
+    while let Some((engine_key, held)) = departures.take_element(place) {
+        let record = match RecordKey::of_element(&engine_key) {
+            Some(key) if place.has_records() => layers.get(&key)?,
+            _ => held,
+        };
+        chunk.push_element(place, &engine_key, record, true);
+        if chunk.is_full() && place.has_records() {
             break;
         }
     }
     departures.keep_rest(place);
     Ok(())
+}
+
+/// A long flat value without its bytes. `None` for any other value.
+fn only_expiry(dataset: &Dataset, db: PhysicalDb, key: &[u8]) -> Option<MovedKey> {
+    let entry = dataset
+        .database(db)
+        .find(dataset.hasher.position(key), key)?;
+    let is_worth_it =
+        entry.bytes().len() > LARGE_BYTES && dataset.level() >= level::PARTIAL_CHANGES;
+    is_worth_it.then(|| MovedKey {
+        goes_on: true,
+        ..moved(named(dataset, db, key), &Object::memory(entry, 0), &[])
+    })
 }
 
 /// A key as it is now, even if it has expired, and the place of its elements if it is large.

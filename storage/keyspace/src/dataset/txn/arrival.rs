@@ -4,6 +4,7 @@
 
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
 use prost::Message;
 use storage::Result;
 use storage::level::BOUNDED_UPKEEP;
@@ -49,7 +50,7 @@ impl Txn<'_> {
         })
     }
 
-    /// Writes a key of an export. A collection that `goes_on` must not be in memory.
+    /// Writes a key of an export.
     pub(super) fn write_moved(
         &mut self,
         to: TransferDestination<'_>,
@@ -64,6 +65,14 @@ impl Txn<'_> {
         };
         let (kind, encoding) = type_of(moved)?;
         let expire_at_ms = moved.expire_at_ms;
+        if moved.goes_on {
+            let entry = self.dataset.database(db).find(to.at, key);
+            match entry.and_then(Entry::collected) {
+                _ if encoding.is_flat() => return self.change_expiry(to, expire_at_ms),
+                Some((place, _)) => return self.change_in_memory(to, place, moved),
+                None => {}
+            }
+        }
         if encoding.is_flat() {
             let parts = Flat {
                 value: payload,
@@ -88,6 +97,22 @@ impl Txn<'_> {
         let place = self.place_of_arrival(to, moved)?;
         let outline = self.put_moved_elements(place, moved)?;
         self.write_cold(to, &outline);
+        Ok(())
+    }
+
+    /// Sets the expiry of a key that is here already.
+    fn change_expiry(
+        &mut self,
+        to: TransferDestination<'_>,
+        expire_at_ms: Option<u64>,
+    ) -> Result<()> {
+        let TransferDestination { db, at, key } = to;
+        if self.dataset.database(db).find(at, key).is_none() {
+            let stored = self.unseen_record(db, at, key)?;
+            let stored = stored.ok_or_else(|| malformed("an expiry without its key"))?;
+            self.dataset.install_record(db, at, key, &stored)?;
+        }
+        self.write_expiry(db, at, key, expire_at_ms);
         Ok(())
     }
 
@@ -175,6 +200,11 @@ impl Txn<'_> {
         record: Option<&[u8]>,
         is_change: bool,
     ) -> Result<()> {
+        if !place.has_records() {
+            let write_set = &self.dataset.database(place.db).write_set;
+            write_set.note_omitted(key, || record.map(Bytes::copy_from_slice));
+            return Ok(());
+        }
         let has_score = kind == Kind::ZSet;
         let old = match has_score && is_change {
             true => self

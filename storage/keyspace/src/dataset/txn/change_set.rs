@@ -6,13 +6,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use storage::Result;
-use storage::proto::shard::{ChangeSet, MovedKey, SlotRange};
+use storage::proto::shard::{ChangeSet, SlotRange};
 use storage::shard::commit::CommitState;
 
 use super::Txn;
-use super::transfer::TransferDestination;
-use crate::dataset::cold::loading::ChangedElements;
-use crate::dataset::format::record::ElementPlace;
 use crate::dataset::memory::access;
 use crate::dataset::sharded::export::{database_of, malformed};
 use crate::dataset::watch::observers::Changed;
@@ -48,7 +45,6 @@ impl Txn<'_> {
     pub fn release_slots(&mut self, changes: &ChangeSet) -> Result<bool> {
         let has_keys = self.dataset.has_held_keys();
         let counts = self.commits().release(changes);
-        self.dataset.held_records.get_mut().clear();
         if counts {
             self.advance_time(changes.at_ms);
         }
@@ -66,13 +62,7 @@ impl Txn<'_> {
             let to = self.destination(moved)?;
             let entry = self.dataset.database(to.db).find(to.at, to.key);
             let frequency = entry.map(|it| it.access().frequency(self.now_ms));
-            match entry
-                .and_then(|it| it.collected())
-                .filter(|_| moved.goes_on)
-            {
-                Some((place, _)) => self.change_in_memory(to, place, moved)?,
-                None => self.write_moved(to, moved)?,
-            }
+            self.write_moved(to, moved)?;
             if let Some(entry) = self.dataset.database(to.db).find(to.at, to.key) {
                 entry.access().pretend(self.now_ms, None, frequency);
             }
@@ -123,41 +113,6 @@ impl Txn<'_> {
             }
         }
         self.dataset.counters.changes += changes.counted;
-        Ok(())
-    }
-
-    /// Changes a large collection that is in memory. It takes the records as a load does, or else leaves memory.
-    fn change_in_memory(
-        &mut self,
-        to: TransferDestination<'_>,
-        mut place: ElementPlace,
-        moved: &MovedKey,
-    ) -> Result<()> {
-        if !place.has_records() {
-            // With records, the next batch reads and writes only the elements that it needs.
-            place = place.with_records(true);
-            self.dataset.write_omitted(place, to.at, to.key);
-        }
-        let outline = self.put_moved_elements(place, moved)?;
-        let (record_key, level) = (self.record_key(to.db, to.at, to.key), self.level());
-        let database = self.dataset.database_mut(to.db);
-        let is_whole = database.update(to.at, to.key, |entry| {
-            entry.set_expire(outline.expire_at_ms);
-            // A read snapshot may share it.
-            let (_, object) = entry.collected_mut()?;
-            ChangedElements::of_moved(place, moved)?
-                .apply_to(object)
-                .ok()?;
-            object.finish(&outline.meta).ok()
-        });
-        if is_whole.flatten().is_some() {
-            database.write_back(&record_key, to.key, (self.index, level), false);
-        } else {
-            if let Some(entry) = database.take(to.at, to.key) {
-                database.discard(entry);
-            }
-            self.write_cold(to, &outline);
-        }
         Ok(())
     }
 }

@@ -76,6 +76,9 @@ impl Txn<'_> {
         self.limits = limits;
         self.limits.serves_backlogs = self.level() >= level::BACKLOGS;
         self.limits.tables_merge = self.level() >= level::COMMON_CURSORS;
+        if self.level() < level::PARTIAL_CHANGES {
+            self.limits.string_max_edited_bytes = usize::MAX;
+        }
         if self.level() < level::CHUNKED_STRINGS {
             self.limits.string_max_flat_bytes = usize::MAX;
         }

@@ -105,7 +105,7 @@ impl Txn<'_> {
     /// Sets or clears the expiry of `key`. Returns whether the key exists.
     pub fn set_expiry(&mut self, key: &[u8], expire_at_ms: Option<u64>) -> Result<bool> {
         let at = self.position(key);
-        let (db, index) = (self.physical, self.index);
+        let db = self.physical;
         if !self.focus.is_empty()
             && let Some(part) = self.part(at, key)?
         {
@@ -117,15 +117,29 @@ impl Txn<'_> {
         if !self.bring(db, at, key)? {
             return Ok(false);
         }
-        let record_key = self.record_key(db, at, key);
+        self.write_expiry(db, at, key, expire_at_ms);
+        self.note_change(db, at, key, Happened::Written);
+        Ok(true)
+    }
+
+    /// Sets the expiry of a key in memory, and writes its record.
+    #[inline]
+    pub(super) fn write_expiry(
+        &mut self,
+        db: PhysicalDb,
+        at: Position,
+        key: &[u8],
+        expire_at_ms: Option<u64>,
+    ) {
+        let (record_key, index) = (self.record_key(db, at, key), self.index);
         let (is_unwritten, level) = (self.is_unwritten(db, key), self.level());
         let database = self.dataset.database_mut(db);
         database.set_expiry(at, key, expire_at_ms);
+        database.write_set.changes_only_expiry = true;
         if is_unwritten || !database.write_head(&record_key, key, index) {
             database.write_back(&record_key, key, (index, level), false);
         }
-        self.note_change(db, at, key, Happened::Written);
-        Ok(true)
+        database.write_set.changes_only_expiry = false;
     }
 
     /// Notes a use of `key`. Returns whether it exists.

@@ -2,6 +2,8 @@
 //!
 //! The values that the entry has loaded are dropped first, but each only once. Otherwise a script's loop could read the same collection
 //! from the disk in every iteration. Values that the entry has written must stay until a checkpoint, so others are dropped instead.
+//!
+//! A private data set has no `maxmemory`. It keeps what its entries have loaded within a part of `command-max-memory`.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +17,9 @@ use crate::dataset::format::record::{PhysicalDb, Stored};
 /// Values are dropped each time that an entry has loaded or written `maxmemory` divided by this. Most entries take less.
 const LOADED_PARTS: u64 = 16;
 
+/// A private data set drops its values each time that it has loaded `command-max-memory` divided by this.
+const PRIVATE_PARTS: usize = 16;
+
 /// Values that one call of `drop_cold` may drop.
 const DROPPED_AT_ONCE: usize = 256;
 
@@ -23,7 +28,7 @@ type LoadedKeyId = (PhysicalDb, u16, u32);
 
 /// The keys that an entry has loaded from the disk.
 #[derive(Default)]
-pub(super) struct LoadedKeys {
+pub(in crate::dataset) struct LoadedKeys {
     /// The keys loaded since the last drop.
     keys: Vec<LoadedKeyId>,
     bytes: u64,
@@ -50,16 +55,23 @@ impl Txn<'_> {
                 .undo
                 .note_loaded(key);
         }
-        if self.dataset.capacity.process_limit_bytes() > 0 {
-            self.loaded.keys.push((db, at.slot, at.hash));
-            self.loaded.bytes += (self.dataset.database(db).entry_bytes() - before) as u64;
-        }
+        let bytes = self.dataset.database(db).entry_bytes() - before;
+        let loaded = match &mut self.dataset.private {
+            Some(notes) => &mut notes.loaded,
+            None if self.dataset.capacity.process_limit_bytes() > 0 => &mut self.loaded,
+            None => return Ok(()),
+        };
+        loaded.keys.push((db, at.slot, at.hash));
+        loaded.bytes += bytes as u64;
         Ok(())
     }
 
     /// Drops values if earlier commands have loaded or written much, and memory is full. To be called only between commands.
     #[inline]
     pub fn make_room(&mut self) {
+        if self.dataset.private.is_some() {
+            return self.drop_private();
+        }
         let most_bytes = self.dataset.limits().maxmemory_bytes / LOADED_PARTS;
         if most_bytes == 0 {
             return;
@@ -102,16 +114,31 @@ impl Txn<'_> {
             self.prepare_drop();
             let mut keys = std::mem::take(&mut self.loaded.keys);
             keys.retain(|&name| self.loaded.earlier.insert(name));
-            keys.sort_unstable();
-            for of_slot in keys.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
-                let Some(&(db, slot, _)) = of_slot.first() else {
-                    continue;
-                };
-                let is_loaded = |hash| of_slot.binary_search(&(db, slot, hash)).is_ok();
-                let dropped = self.dataset.drop_from(db, slot, |hash, _| is_loaded(hash));
-                self.dataset.counters.dropped += dropped as u64;
-            }
+            self.drop_keys(keys);
         }
         self.free_discarded();
+    }
+
+    fn drop_private(&mut self) {
+        let most_bytes = (self.limits.command_max_bytes / PRIVATE_PARTS) as u64;
+        let loaded = self.dataset.private.as_mut().map(|it| &mut it.loaded);
+        if let Some(loaded) = loaded.filter(|it| it.bytes > most_bytes) {
+            let keys = std::mem::take(loaded).keys;
+            self.prepare_drop();
+            self.drop_keys(keys);
+            self.free_discarded();
+        }
+    }
+
+    fn drop_keys(&mut self, mut keys: Vec<LoadedKeyId>) {
+        keys.sort_unstable();
+        for of_slot in keys.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
+            let Some(&(db, slot, _)) = of_slot.first() else {
+                continue;
+            };
+            let is_loaded = |hash| of_slot.binary_search(&(db, slot, hash)).is_ok();
+            let dropped = self.dataset.drop_from(db, slot, |hash, _| is_loaded(hash));
+            self.dataset.counters.dropped += dropped as u64;
+        }
     }
 }

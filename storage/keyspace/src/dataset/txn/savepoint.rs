@@ -212,7 +212,7 @@ impl Txn<'_> {
         let discarded = &mut self.dataset.database_mut(db).discarded;
         discarded.retain(|it| it.shared().is_none());
         for value in kept {
-            let (at, key) = (value.at, &value.key.clone());
+            let &(at, ref key) = &value.key.clone();
             let mut entry = value.into_entry(&self.dataset.hasher)?;
             let to = TransferDestination { db, at, key };
             if let Some((_, object)) = entry.collected() {

@@ -18,7 +18,6 @@ use crate::dataset::checkpoint::write_set::SearchIndex;
 use crate::dataset::cold::run::RunBuilder;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{ElementPlace, Incarnation, PhysicalDb, RecordKey, Stored};
-use crate::dataset::memory::entry::Entry;
 use crate::dataset::memory::labels::LabelledKey;
 use crate::dataset::object::Object;
 
@@ -60,8 +59,7 @@ impl Dataset {
             if !self.load_if_quick(db, at, key)? {
                 return Ok(None);
             }
-            let shared = self.database_mut(db).update(at, key, Entry::share);
-            let Some(entry) = shared.flatten() else {
+            let Some(entry) = self.database_mut(db).share(at, key) else {
                 continue;
             };
             hits += 1;

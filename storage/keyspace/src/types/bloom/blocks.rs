@@ -13,7 +13,7 @@ use super::MAX_BYTES;
 use super::header::Header;
 use super::probes::Bit;
 use crate::cpu_cache::{self, WARM_KEYS};
-use crate::types::{Edit, Elements, Encoding, Large, Missing, digest, split_key};
+use crate::types::{Edit, Elements, Encoding, KeySpan, Large, Missing, digest, split_key};
 
 /// The data set counts a block as one element.
 pub(crate) const BLOCK_BYTES: usize = 128;
@@ -264,6 +264,14 @@ impl Large for LargeBloom {
 
     fn write_all(&self, edit: &mut Edit<'_>) {
         for (number, block) in self.blocks.with_bits() {
+            edit.put(number as u32, &[], &[block]);
+        }
+    }
+
+    fn write_span(&self, span: KeySpan<'_>, edit: &mut Edit<'_>) {
+        let numbers = span.positions_below(Large::len(self));
+        let blocks = numbers.map(|number| (number, self.blocks.block(number)));
+        for (number, block) in span.pick(blocks.filter(|(_, block)| **block != ZEROS)) {
             edit.put(number as u32, &[], &[block]);
         }
     }

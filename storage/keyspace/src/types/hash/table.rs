@@ -10,7 +10,7 @@ use crate::types::element_table::ElementTable;
 use crate::types::kind::Encoding;
 use crate::types::table::{HashRange, LookupStage};
 use crate::types::{
-    Block, Draw, Elements, Large, Missing, MissingExpiries, Multiset, Size, check_len,
+    Block, Draw, Elements, KeySpan, Large, Missing, MissingExpiries, Multiset, Size, check_len,
     count_absent, digest, split_key,
 };
 
@@ -67,6 +67,12 @@ pub(super) fn field_of(element: Element<'_>) -> Field<'_> {
     debug_assert!(parsed.is_some(), "only valid records are stored");
     let (expire_at_ms, value) = parsed.unwrap_or_default();
     (element.key, value, expire_at_ms)
+}
+
+/// Puts the records of a field that has none yet.
+fn put_field(hash: u32, element: Element<'_>, edit: &mut Edit<'_>) {
+    edit.put(hash, element.key, &[element.value]);
+    edit.expire(hash, element.key, None, field_of(element).2);
 }
 
 /// The bytes before the value in a field's record: whether it expires, and when.
@@ -419,12 +425,35 @@ impl Large for HashTable {
     }
 
     fn write_all(&self, edit: &mut Edit<'_>) {
-        for (field, value, expire_at_ms) in self.fields.iter().map(field_of) {
-            let head = RecordHead::new(expire_at_ms);
-            let hash = edit.hash(field);
-            edit.put(hash, field, &[head.bytes(), value]);
-            edit.expire(hash, field, None, expire_at_ms);
+        for element in self.fields.iter() {
+            put_field(edit.hash(element.key), element, edit);
         }
+    }
+
+    fn write_span(&self, span: KeySpan<'_>, edit: &mut Edit<'_>) {
+        for (hash, element) in self.fields.in_span(span) {
+            put_field(hash, element, edit);
+        }
+    }
+
+    /// The key of an expiry begins with its time and the hash of its field.
+    fn write_expiries(&self, span: KeySpan<'_>, edit: &mut Edit<'_>) {
+        let [first, last] = span.prefixes::<12>().map(|key| {
+            let [at_ms @ .., a, b, c, d] = key;
+            (u64::from_be_bytes(at_ms), u32::from_be_bytes([a, b, c, d]))
+        });
+        let inside = self.expiries.0.iter_from(first);
+        let mut inside = Vec::from_iter(inside.take_while(|it| *it <= last));
+        inside.dedup();
+        for (_, hash) in span.pick(inside.into_iter()) {
+            for element in self.fields.with_hash(hash) {
+                put_field(hash, element, edit);
+            }
+        }
+    }
+
+    fn tidy(&mut self, edit: &Edit<'_>) {
+        self.fields.compact(edit, |_, _| ());
     }
 
     #[inline]

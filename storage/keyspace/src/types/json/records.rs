@@ -8,13 +8,15 @@
 //!
 //! Numbers in values have eight bytes, little endian.
 
+use std::collections::BTreeSet;
+
 use storage::{Error, Result};
 
 use super::names::NameIndex;
 use super::packed::{self, Container};
 use super::paged::{Branch, PAGE_MAX_BYTES, PageRef, Paged};
 use super::{ELEMENT_BYTES, JsonValue, print};
-use crate::types::{Block, Edit, Elements, Encoding, Large, Missing, digest, split_key};
+use crate::types::{Block, Edit, Elements, Encoding, KeySpan, Large, Missing, digest, split_key};
 
 const PAGE: u8 = 0;
 const ARRAY: u8 = 1;
@@ -213,6 +215,17 @@ impl Large for Paged {
     fn write_all(&self, edit: &mut Edit<'_>) {
         for id in self.branches.keys().chain(self.pages.keys()) {
             self.put(*id, edit);
+        }
+    }
+
+    fn write_span(&self, span: KeySpan<'_>, edit: &mut Edit<'_>) {
+        let [first, last] = span.prefixes().map(u64::from_be_bytes);
+        // A key has the halves of its id in the other order.
+        let keys = self.branches.keys().chain(self.pages.keys());
+        let keys = keys.map(|id| id.rotate_left(u32::BITS));
+        let inside = BTreeSet::from_iter(keys.filter(|key| (first..=last).contains(key)));
+        for key in span.pick(inside.into_iter()) {
+            self.put(key.rotate_right(u32::BITS), edit);
         }
     }
 

@@ -36,7 +36,7 @@ pub(crate) use self::read::PageSource;
 pub use self::read::{Page, PageIter, Pages};
 pub use self::run::PageRun;
 pub use self::write::PagesMut;
-use super::{Edit, Elements, Encoding, Large, Missing, Size, digest, room};
+use super::{Edit, Elements, Encoding, KeySpan, Large, Missing, Size, digest, room};
 use crate::cpu_cache::WARM_KEYS;
 
 /// The memory of a page besides its name and its bytes.
@@ -202,6 +202,21 @@ impl Large for Paged {
 
     fn write_all(&self, edit: &mut Edit<'_>) {
         for (key, page) in self.pages.iter() {
+            let (hash, rest) = key.split();
+            edit.put(hash, &rest, &[&page.bytes.0]);
+        }
+    }
+
+    fn write_span(&self, span: KeySpan<'_>, edit: &mut Edit<'_>) {
+        let [first, last] = span.prefixes().map(u64::from_be_bytes);
+        let first = PageKey::of_record(span.start).unwrap_or_else(|_| first.into());
+        let last = (span.end.and_then(|end| PageKey::of_record(end).ok()))
+            .unwrap_or_else(|| PageKey::named(last, &[u8::MAX; MAX_NAME_BYTES]));
+        // A bound that is no key of a page lets in all pages of its number.
+        let is_inside =
+            |key: Vec<u8>| span.start <= &key[..] && span.end.is_none_or(|end| *key < *end);
+        let pages = self.pages.range(&first, &last);
+        for (key, page) in span.pick(pages.filter(|(key, _)| is_inside(key.to_record()))) {
             let (hash, rest) = key.split();
             edit.put(hash, &rest, &[&page.bytes.0]);
         }

@@ -4,7 +4,9 @@ use storage::Result;
 
 use super::{EMPTY_BYTES, Node, QuickList, id_of};
 use crate::types::listpack::Listpack;
-use crate::types::{Block, Edit, Elements, Encoding, End, Large, Missing, Size, check_len, digest};
+use crate::types::{
+    Block, Edit, Elements, Encoding, End, KeySpan, Large, Missing, Size, check_len, digest,
+};
 
 impl Large for QuickList {
     const ENCODING: Encoding = Encoding::Quicklist;
@@ -75,6 +77,15 @@ impl Large for QuickList {
 
     fn write_all(&self, edit: &mut Edit<'_>) {
         for node in &self.nodes {
+            node.put(edit);
+        }
+    }
+
+    fn write_span(&self, span: KeySpan<'_>, edit: &mut Edit<'_>) {
+        let [first, last] = span.prefixes().map(u64::from_be_bytes);
+        let start = self.nodes.partition_point(|node| node.id < first);
+        let end = self.nodes.partition_point(|node| node.id <= last);
+        for node in span.pick(self.nodes.range(start..end)) {
             node.put(edit);
         }
     }

@@ -32,7 +32,10 @@ impl StreamLog {
     /// Applies a deletion record. `None` as the record means that the node has since been written without the entry.
     pub(super) fn set_deleted_record(&mut self, rest: &[u8], record: Option<&[u8]>) -> Option<()> {
         let id = StreamId::from_bytes(*rest.first_chunk()?);
-        let (&first, node) = self.nodes.range(..=id).next_back()?;
+        let Some((&first, node)) = self.nodes.range(..=id).next_back() else {
+            // It has gone with its node.
+            return record.is_none().then_some(());
+        };
         if record.is_some() {
             // The entry may be marked as deleted already.
             return match node.mark_of(id) {

@@ -15,7 +15,7 @@ use super::{DELETED_MAX, NAMED_BYTES, PENDING_BYTES, StreamLog};
 use crate::types::blocks::{btree_leaf, btree_leaf_bytes};
 use crate::types::edit::Edit;
 use crate::types::kind::Encoding;
-use crate::types::{Block, Elements, Large, Missing, Size, digest, split_key};
+use crate::types::{Block, Elements, KeySpan, Large, Missing, Size, digest, split_key};
 
 /// The first four bytes of the keys of groups, consumers, pending entries, deleted entries; keys of nodes begin with a zero byte.
 pub(super) const GROUP: u32 = 1 << 24;
@@ -392,6 +392,11 @@ impl Large for StreamLog {
             group.write_all(name, edit);
         }
         self.idmp.write_all(edit);
+    }
+
+    fn write_span(&self, span: KeySpan<'_>, edit: &mut Edit<'_>) {
+        self.write_nodes_in(span, edit);
+        self.write_readers_in(span, edit);
     }
 
     fn write_unwritten(&mut self, edit: &mut Edit<'_>) {

@@ -17,6 +17,7 @@ mod load;
 mod node;
 mod part;
 pub(crate) mod rdb;
+mod span;
 mod trim;
 mod whole;
 

@@ -14,7 +14,7 @@ use storage::{Error, Result};
 use crate::types::edit::Edit;
 use crate::types::kind::Encoding;
 use crate::types::table::HashRange;
-use crate::types::{BYTES_PER_WORK, Elements, Large, Missing, digest, split_key};
+use crate::types::{BYTES_PER_WORK, Elements, KeySpan, Large, Missing, digest, split_key};
 
 /// Bytes of a chunk. Few in tests, so that strings have several.
 pub(crate) const CHUNK_BYTES: usize = if cfg!(test) { 16 } else { 4096 };
@@ -74,6 +74,16 @@ impl ChunkedString {
     pub(super) fn of(bytes: &[u8], edit: &mut Edit<'_>) -> Self {
         let mut string = Self::default();
         string.write(0, bytes, edit);
+        string
+    }
+
+    /// Like [`Self::of`], but zeros get chunks too. So the string takes about the memory that it takes when it is flat, and in Redis.
+    pub(super) fn without_gaps(bytes: &[u8], edit: &mut Edit<'_>) -> Self {
+        let mut string = Self::default();
+        string.grow(bytes.len(), edit);
+        for (number, chunk) in bytes.chunks(CHUNK_BYTES).enumerate() {
+            string.write_chunk(number, 0, chunk, edit);
+        }
         string
     }
 
@@ -284,6 +294,14 @@ impl Large for ChunkedString {
             if let Some(chunk) = chunk {
                 edit.put_shared(number, chunk);
             }
+        }
+    }
+
+    fn write_span(&self, span: KeySpan<'_>, edit: &mut Edit<'_>) {
+        let numbers = span.positions_below(self.chunks.len());
+        let held = numbers.filter_map(|number| Some((number, self.chunk(number)?)));
+        for (number, chunk) in span.pick(held) {
+            edit.put_shared(number as u32, chunk);
         }
     }
 

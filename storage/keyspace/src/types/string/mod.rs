@@ -21,7 +21,7 @@ use super::{Collection, DigestFn, Layout, Parts, ValueDigest};
 pub enum StringValue {
     /// In one buffer.
     Flat(Vec<u8>),
-    /// Longer than [`super::Limits::string_max_flat_bytes`].
+    /// Longer than [`super::Limits::string_max_flat_bytes`], or edited at more than [`super::Limits::string_max_edited_bytes`].
     Chunks(Box<ChunkedString>),
 }
 
@@ -71,7 +71,7 @@ impl StringValue {
     #[inline]
     pub fn append(&mut self, bytes: &[u8], edit: &mut Edit<'_>) {
         match self {
-            Self::Flat(own) if own.len() + bytes.len() <= edit.limits().string_max_flat_bytes => {
+            Self::Flat(own) if edit.limits().keeps_flat(own.len() + bytes.len()) => {
                 own.extend_from_slice(bytes);
                 edit.changed();
             }
@@ -83,7 +83,8 @@ impl StringValue {
     #[inline]
     pub fn grow(&mut self, len: usize, edit: &mut Edit<'_>) {
         if let Self::Flat(own) = self {
-            if len.max(own.len()) <= edit.limits().string_max_flat_bytes {
+            let len = len.max(own.len());
+            if edit.limits().keeps_flat(len) {
                 if own.len() < len {
                     own.resize(len, 0);
                     edit.changed();
@@ -92,7 +93,13 @@ impl StringValue {
             }
             edit.overwrites(own, 0..own.len());
             edit.begin();
-            *self = Self::Chunks(Box::new(ChunkedString::of(own, edit)));
+            let chunks = if len <= edit.limits().string_max_flat_bytes {
+                own.resize(len, 0);
+                ChunkedString::without_gaps(own, edit)
+            } else {
+                ChunkedString::of(own, edit)
+            };
+            *self = Self::Chunks(Box::new(chunks));
         }
         if let Self::Chunks(chunks) = self {
             chunks.grow(len, edit);

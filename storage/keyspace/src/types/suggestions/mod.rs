@@ -16,6 +16,7 @@ use storage::{Error, Result};
 pub use self::matching::fold;
 use super::codec::module::{ModuleReader, ModuleType};
 use super::codec::{self, Dialect, Sink};
+use super::span::KeySpan;
 use super::{
     Collection, DigestFn, Edit, Elements, Encoding, Large, Layout, Missing, Parts, Size,
     ValueDigest, check_len, count_absent, digest, split_key, unordered,
@@ -240,6 +241,16 @@ impl Large for Suggestions {
     fn write_all(&self, edit: &mut Edit<'_>) {
         for it in self.iter() {
             edit.put(edit.hash(it.text), it.text, &[&it.record()]);
+        }
+    }
+
+    /// Suggestions are not ordered by hash, so only a single one is found quickly. No command reads a range of their records.
+    fn write_span(&self, span: KeySpan<'_>, edit: &mut Edit<'_>) {
+        let Some(Ok((hash, text))) = span.only_key().map(split_key) else {
+            return self.write_all(edit);
+        };
+        if let Some(found) = self.get(text) {
+            edit.put(hash, text, &[&found.record()]);
         }
     }
 

@@ -12,8 +12,8 @@ use crate::types::kind::Encoding;
 use crate::types::ranked::{self, Member, Ranked, Ranking, order};
 use crate::types::table::{HashRange, LookupStage, TableOrder};
 use crate::types::{
-    Block, Draw, Elements, Large, Missing, MissingScores, Size, check_len, count_absent, digest,
-    split_key,
+    Block, Draw, Elements, KeySpan, Large, Missing, MissingScores, Size, check_len, count_absent,
+    digest, split_key,
 };
 
 /// A large sorted set: a table of members, whose values are their scores, and a tree of their addresses.
@@ -308,6 +308,17 @@ impl Large for ZSetTree {
         for (member, score) in self.members.iter().map(scored) {
             edit.put_score(edit.hash(member), member, score, None);
         }
+    }
+
+    fn write_span(&self, span: KeySpan<'_>, edit: &mut Edit<'_>) {
+        for (hash, element) in self.members.in_span(span) {
+            let (member, score) = scored(element);
+            edit.put_score(hash, member, score, None);
+        }
+    }
+
+    fn tidy(&mut self, edit: &Edit<'_>) {
+        self.compact(edit);
     }
 
     #[inline]

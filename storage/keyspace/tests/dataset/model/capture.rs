@@ -8,7 +8,7 @@ use storage::Error;
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engine, Reader, WriteBatch};
 use storage::ids::FIRST_REGION;
-use storage::snapshot::{ValueSink, ValueStep};
+use storage::snapshot::{Backlog, ValueSink, ValueStep};
 
 use super::memory_only::op_of_any_size;
 use super::operations::Op;
@@ -113,14 +113,20 @@ fn a_capture_is_abandoned_before_its_backlog_outgrows_its_limit() {
     let capture = world.begin_transfer().capture;
     let mut congestion = Vec::from_iter(keys.map(|key| {
         world.bench.set(&[key], b"new");
-        capture.is_congested()
+        capture.backlog()
     }));
     congestion.dedup();
     assert_eq!(
         congestion,
-        [false, true, false],
+        [
+            Backlog::Small,
+            Backlog::Large,
+            Backlog::Critical,
+            Backlog::Small
+        ],
         "in the end it holds nothing"
     );
+    assert!(capture.has_overflowed());
     let read = world.bench.dataset.read_capture(&capture);
     assert!(matches!(read, Err(Error::Abandoned(_))));
 }

@@ -1,7 +1,10 @@
 //! Tracks which records of moving slots change while they are copied, for [`crate::dataset::sharded::export`].
+//!
+//! The export reads the changed records when it sends them. A collection without records (`memory-only`) leaves them here instead.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use storage::ids::Slot;
 use storage::shard::Slots;
 
@@ -10,16 +13,28 @@ use crate::dataset::format::record::{ElementPlace, ElementsPrefix, RecordKey};
 /// Beyond this many changes, tracking stops and the move is aborted. Writers are throttled long before.
 const MOST_CHANGES: usize = 2 << 20;
 
+/// Beyond this many bytes of records, a collection that changes is sent whole again.
+const MOST_HELD_BYTES: usize = 32 << 20;
+
 type EngineKey = Vec<u8>;
+
+/// What has changed of a key.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum KeyChange {
+    Expiry,
+    Value,
+}
 
 /// The changes that the target has not got yet.
 pub(crate) struct Departures {
     slots: Slots,
-    keys: BTreeSet<EngineKey>,
+    keys: BTreeMap<EngineKey, KeyChange>,
     /// The large collections whose copy has begun. Their elements may lie in any slot.
     collections: BTreeMap<ElementsPrefix, DepartingCollection>,
     /// The number of changed elements in all these collections.
     elements: usize,
+    /// The bytes of the records that they hold.
+    held_bytes: usize,
     is_lost: bool,
     /// How often a record was changed.
     pub(crate) writes: u64,
@@ -28,45 +43,72 @@ pub(crate) struct Departures {
 struct DepartingCollection {
     /// The engine key of the key's own record.
     key: EngineKey,
-    changed: BTreeSet<EngineKey>,
+    /// The changed elements. If the collection has no records, with their records, and `None` for a deletion.
+    changed: BTreeMap<EngineKey, Option<Bytes>>,
+}
+
+fn size(record: Option<&Bytes>) -> usize {
+    record.map_or(0, Bytes::len)
 }
 
 impl Departures {
     pub(crate) fn of(slots: Slots) -> Self {
         Self {
             slots,
-            keys: BTreeSet::new(),
+            keys: BTreeMap::new(),
             collections: BTreeMap::new(),
             elements: 0,
+            held_bytes: 0,
             is_lost: false,
             writes: 0,
         }
     }
 
-    /// Notes that a record has changed.
+    /// Notes that a record has changed. `held` returns it, if it is that of an element and exists nowhere else.
     #[cold]
-    pub(super) fn note(&mut self, record: &RecordKey<'_>) {
+    pub(super) fn note(
+        &mut self,
+        record: &RecordKey<'_>,
+        change: KeyChange,
+        held: impl FnOnce() -> Option<Bytes>,
+    ) {
         self.writes += 1;
         self.is_lost |= self.len() >= MOST_CHANGES;
         match record.elements_prefix() {
             _ if self.is_lost => {}
-            Some(prefix) => self.note_element(*prefix, record),
+            Some(prefix) => self.note_element(*prefix, record, held),
             None if self.slots.has(Slot(record.position.slot)) => {
-                self.keys.insert(record.to_vec());
+                let noted = self.keys.entry(record.to_vec()).or_insert(change);
+                *noted = change.max(*noted);
             }
             None => {}
         }
     }
 
-    fn note_element(&mut self, mut prefix: ElementsPrefix, record: &RecordKey<'_>) {
+    fn note_element(
+        &mut self,
+        mut prefix: ElementsPrefix,
+        record: &RecordKey<'_>,
+        held: impl FnOnce() -> Option<Bytes>,
+    ) {
         // A collection's expiry records use the odd incarnation that follows its own.
         let [.., last] = &mut prefix;
         *last &= !1;
-        if let Some(collection) = self.collections.get_mut(&prefix) {
-            if collection.changed.is_empty() {
-                self.keys.insert(collection.key.clone());
-            }
-            self.elements += usize::from(collection.changed.insert(record.to_vec()));
+        let Some(collection) = self.collections.get_mut(&prefix) else {
+            return;
+        };
+        if collection.changed.is_empty() {
+            self.keys.insert(collection.key.clone(), KeyChange::Value);
+        }
+        let held = held();
+        let held_bytes = size(held.as_ref());
+        self.held_bytes += held_bytes;
+        match collection.changed.insert(record.to_vec(), held) {
+            Some(older) => self.held_bytes -= size(older.as_ref()),
+            None => self.elements += 1,
+        }
+        if held_bytes > 0 && self.held_bytes > MOST_HELD_BYTES {
+            self.forget(&prefix);
         }
     }
 
@@ -81,10 +123,10 @@ impl Departures {
     }
 
     /// Takes the next changed key after `last`, wrapping around, so that a busy key cannot starve the others.
-    pub(crate) fn take_key_after(&mut self, last: &[u8]) -> Option<EngineKey> {
+    pub(crate) fn take_key_after(&mut self, last: &[u8]) -> Option<(EngineKey, KeyChange)> {
         let after = self.keys.range([last, &[0]].concat()..).next();
-        let next = after.or(self.keys.first())?.clone();
-        self.keys.take(&next)
+        let next = after.or(self.keys.first_key_value())?.0.clone();
+        self.keys.remove_entry(&next)
     }
 
     /// Whether the changes at `place` are noted for this key.
@@ -101,27 +143,32 @@ impl Departures {
             place.prefix(),
             DepartingCollection {
                 key,
-                changed: BTreeSet::new(),
+                changed: BTreeMap::new(),
             },
         );
     }
 
     pub(crate) fn unfollow(&mut self, place: ElementPlace) {
-        self.elements -= self
-            .collections
-            .remove(&place.prefix())
-            .map_or(0, |it| it.changed.len());
+        self.forget(&place.prefix());
     }
 
-    /// Takes a changed element of the collection at `place`.
-    pub(crate) fn take_element(&mut self, place: ElementPlace) -> Option<EngineKey> {
-        let element = self
-            .collections
-            .get_mut(&place.prefix())?
-            .changed
-            .pop_first()?;
+    fn forget(&mut self, prefix: &ElementsPrefix) {
+        if let Some(DepartingCollection { changed, .. }) = self.collections.remove(prefix) {
+            self.elements -= changed.len();
+            self.held_bytes -= changed.values().flatten().map(Bytes::len).sum::<usize>();
+        }
+    }
+
+    /// Takes a changed element of the collection at `place`, with its record if that is held here.
+    pub(crate) fn take_element(
+        &mut self,
+        place: ElementPlace,
+    ) -> Option<(EngineKey, Option<Bytes>)> {
+        let collection = self.collections.get_mut(&place.prefix())?;
+        let (key, record) = collection.changed.pop_first()?;
         self.elements -= 1;
-        Some(element)
+        self.held_bytes -= size(record.as_ref());
+        Some((key, record))
     }
 
     /// Queues the collection's key again if changed elements are left.
@@ -130,6 +177,7 @@ impl Departures {
             .collections
             .get(&place.prefix())
             .filter(|it| !it.changed.is_empty());
-        self.keys.extend(unfinished.map(|it| it.key.clone()));
+        self.keys
+            .extend(unfinished.map(|it| (it.key.clone(), KeyChange::Value)));
     }
 }

@@ -29,7 +29,7 @@ use smallvec::SmallVec;
 
 use self::changed::Collections;
 use self::chunk::RecordChunk;
-pub(crate) use self::departures::Departures;
+pub(crate) use self::departures::{Departures, KeyChange};
 pub(crate) use self::followed::Followed;
 pub(crate) use self::frozen::{FrozenRecord, FrozenSet, rank_records};
 use self::index::{BUCKET_BYTES, Index};
@@ -257,6 +257,8 @@ pub(crate) struct WriteSet {
     followed: Vec<Followed>,
     /// Notes what changes in the slots that move away.
     pub(crate) departures: Option<Arc<Mutex<Departures>>>,
+    /// Whether the record that is being written differs only in its expiry.
+    pub(crate) changes_only_expiry: bool,
     /// The database's search indexes, which are told of changed keys.
     pub(crate) indexes: Indexes,
     /// The most bytes that the order records of sorted sets will take on disk.
@@ -583,12 +585,23 @@ impl WriteSet {
             followed.note(key);
         }
         if let Some(departures) = &self.departures {
-            departures.lock().note(key);
+            let change = match self.changes_only_expiry {
+                true => KeyChange::Expiry,
+                false => KeyChange::Value,
+            };
+            departures.lock().note(key, change, || None);
         }
         if !self.indexes.all.is_empty()
             && let Some(key) = key.of_key
         {
             self.indexes.note(key);
+        }
+    }
+
+    /// Tells a move of a change in a collection without records. `record` returns `None` for a deletion.
+    pub(crate) fn note_omitted(&self, key: &RecordKey<'_>, record: impl FnOnce() -> Option<Bytes>) {
+        if let Some(departures) = &self.departures {
+            departures.lock().note(key, KeyChange::Value, record);
         }
     }
 
