@@ -104,6 +104,7 @@ pub struct MemoryOnly {
     snapshot: Mutex<SnapshotOrder>,
     /// How many snapshots in a row were abandoned because of their backlog.
     overflows: Arc<AtomicUsize>,
+    stops_writers: AtomicBool,
     resets: watch::Sender<u64>,
     /// In any other Region, the state of this node's Root.
     root: Option<Arc<Self>>,
@@ -230,6 +231,16 @@ impl MemoryOnly {
     /// Whether writes come in bursts that no throttle catches in time, so that they must wait for the next snapshot from memory.
     pub fn is_outrun(&self) -> bool {
         self.overflows.load(SeqCst) >= MOST_OVERFLOWS
+    }
+
+    /// Whether the leader's writes wait for a snapshot from memory.
+    pub fn stops_writers(&self) -> bool {
+        self.stops_writers.load(SeqCst)
+    }
+
+    /// Records the Peer's decision on [`Self::stops_writers`].
+    pub fn set_stops_writers(&self, stops: bool) {
+        self.stops_writers.store(stops, SeqCst);
     }
 
     /// Passes the snapshot from memory that the apply worker has begun, if any, to `use_it`. That returns the index from which on the Peer

@@ -287,6 +287,29 @@ fn a_node_that_waits_for_its_keys_answers_through_the_leader() {
 }
 
 #[test]
+fn a_resync_ends_although_each_write_replaces_more_than_the_leader_can_keep_for_it() {
+    const REPLACE_ALL: &str =
+        "for key = 1, 100 do redis.call('COPY', 'long', key, 'REPLACE') end return 1";
+    let mut cluster = cluster();
+    let leader = cluster.leader(None);
+    let (mut client, witness) = (cluster.nodes[leader].client(), (leader + 1) % 3);
+    assert_eq!(
+        ask(&mut client, "CONFIG SET snapshot-max-bytes-per-second 30mb"),
+        "OK"
+    );
+    assert_eq!(client.text(&["SET", "long", &"v".repeat(500_000)]), "OK");
+    let mut write = || assert_eq!(client.text(&["EVAL", REPLACE_ALL, "0"]), "1");
+    write();
+    restart(&mut cluster.nodes[witness..=witness], Signal::KILL);
+    let mut other = cluster.nodes[witness].client();
+    until("the node has its keys", || {
+        write();
+        (other.info("persistence", "memory_only_keys") == "memory").then_some(())
+    });
+    assert_eq!(ask(&mut other, "STRLEN 100"), "500000");
+}
+
+#[test]
 fn a_leader_with_the_only_copy_passes_it_on_before_it_stops() {
     let mut cluster = cluster();
     let leader = cluster.leader(None);

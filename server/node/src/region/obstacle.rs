@@ -118,6 +118,9 @@ impl Obstacle {
                         || properties.runs_script
                         || begins_hold(machine, request))
             }
+            Self::Throttle if begins_hold(machine, request) => {
+                throttle_delay(replica, request).is_some()
+            }
             // The server's own requests wait for nothing else.
             _ if goal == Goal::Propose && properties.commands == 0 => false,
             Self::Elsewhere => {
@@ -348,12 +351,27 @@ pub(super) async fn until_released(replica: &impl Replica, request: &Request) ->
     }
 }
 
-/// Waits as long as the outgoing move asks, or until that move has ended.
+/// How long a write has to wait for the outgoing move. The first hold of a batch also waits for a snapshot from memory, because the Peer's
+/// throttle lets it pass. It waits only briefly, unless that has failed: the coordinator would take the Region for lost.
+fn throttle_delay(replica: &impl Replica, request: &Request) -> Option<Duration> {
+    let (machine, of_move) = (replica.machine(), replica.throttle_delay(request));
+    if !begins_hold(machine, request) {
+        return of_move;
+    }
+    let (memory_only, brief) = (machine.memory_only(), HOLD_TIMEOUT / 2);
+    match memory_only.stops_writers() {
+        true if memory_only.is_outrun() => Some(LONGEST_WAIT_FOR_HOLD),
+        true => Some(brief),
+        false => of_move.map(|delay| delay.min(brief)),
+    }
+}
+
+/// Waits for the [`throttle_delay`], or until its cause has ended.
 async fn until_unthrottled(replica: &impl Replica, request: &Request) {
     /// How late a write notices the end.
     const STEP: Duration = Duration::from_millis(20);
-    let (mut waited, longest) = (Duration::ZERO, replica.throttle_delay(request));
-    while let Some(delay) = replica.throttle_delay(request).min(longest)
+    let (mut waited, longest) = (Duration::ZERO, throttle_delay(replica, request));
+    while let Some(delay) = throttle_delay(replica, request).min(longest)
         && waited < delay
     {
         let step = STEP.min(delay - waited);

@@ -203,7 +203,7 @@ impl Mover {
             (MoveStage::Copy(_), true) if self.is_close && self.hold_end_ns.is_some() => {
                 MoveStage::Commit
             }
-            // No throttle slows cross-Region transactions, but a hold stops them.
+            // The throttle barely slows cross-Region transactions, but a hold stops them.
             (MoveStage::Copy(_), true)
                 if self.is_close || (self.hold_end_ns.is_none() && self.times_resent() >= 2) =>
             {

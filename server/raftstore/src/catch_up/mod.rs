@@ -158,6 +158,11 @@ impl Lagging {
             .is_some_and(|snapshot| snapshot.bytes == 0 && snapshot.percent == 0)
     }
 
+    /// Whether it has made progress just now. Writers must not wait for a member that hangs until it counts as stalled.
+    pub(crate) fn is_moving(&self, now_ns: u64) -> bool {
+        now_ns < self.moved_ns + SECOND_NS / 2
+    }
+
     pub(crate) fn is_stalled(&self, now_ns: u64) -> bool {
         now_ns >= self.moved_ns + STALLED_NS
     }

@@ -68,8 +68,8 @@ impl Peer {
         let rates = listed.flat_map(|(store, lagging)| {
             let of_backlog = match self.transfers.backlog(*store) {
                 Backlog::Small => None,
-                Backlog::Large => lagging.half_of_snapshot_speed(now_ns),
-                Backlog::Critical => (!lagging.is_stalled(now_ns)).then_some(0),
+                Backlog::Critical if lagging.is_moving(now_ns) => Some(0),
+                Backlog::Large | Backlog::Critical => lagging.half_of_snapshot_speed(now_ns),
             };
             [self.rate_for(lagging, now_ns), of_backlog]
         });
@@ -127,6 +127,11 @@ impl Peer {
     #[inline]
     pub(crate) fn is_throttling(&self) -> bool {
         self.flow.throttle.bytes_per_second.is_some()
+    }
+
+    /// Whether proposals wait for a snapshot from memory, however short they are.
+    pub(crate) fn stops_writers(&self) -> bool {
+        self.flow.throttle.bytes_per_second == Some(0)
     }
 
     /// Returns how many of the pending proposals are released now. The caller must take them.

@@ -21,6 +21,7 @@ impl Peer {
     /// Called once a tick. `is_on` says whether this Peer's keys are to be sent from memory.
     pub(super) fn tend_memory_snapshot(&mut self, shared: &MemoryOnly, is_on: bool) {
         let requested = self.requested_by_witnesses().filter(|_| is_on);
+        shared.set_stops_writers(self.stops_writers());
         let (storage, applied) = (self.raft.storage_mut(), self.applied);
         storage.send_from_memory(is_on);
         let state = &mut self.memory_only;
