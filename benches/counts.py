@@ -7,6 +7,7 @@ Unlike times, these counts hardly depend on the machine's load. Fifty clients se
 import re
 import signal
 import subprocess
+from argparse import Namespace
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import ExitStack
@@ -28,7 +29,17 @@ COLD_MAXMEMORY = "16mb"
 VALUE = "x" * VALUE_BYTES
 
 # `{}` stands for a number. GET finds what SET has written.
-SET, GET, HSET = ("SET", "key:{}", VALUE), ("GET", "key:{}"), ("HSET", "hash", "field:{}", VALUE)
+SET, GET, HSET = ("SET", "key:{:012}", VALUE), ("GET", "key:{:012}"), ("HSET", "hash", "field:{:012}", VALUE)
+
+# With --changes: small changes, most of them of long values.
+SORTED_SET_SIZES = (500, 15_000)
+LONG_STRING_BYTES = 500_000
+ZINCRBY = "return redis.call('zincrby', KEYS[1], 1, ARGV[1])"
+CHANGES = {
+    "script with SET": ("EVAL", "return redis.call('set', KEYS[1], ARGV[1])", "1", "key:{:012}", VALUE),
+    **{f"script with ZINCRBY in {size:,} members": ("EVAL", ZINCRBY, "1", f"set:{size}", "member:{}") for size in SORTED_SET_SIZES},
+    "SETRANGE in 500 KB": ("SETRANGE", "string", "1{}00", "x"),
+}
 
 # The columns that are events of callgrind, and those that count the calls of functions with such names.
 EVENTS = {"instructions": "Ir", "atomic operations": "Ge", "system calls": "sysCount"}
@@ -60,7 +71,7 @@ def send(server: Server, clients: Sequence[Client], command: Sequence[str], keys
     for lap in range(laps):
         server.process.send_signal(signal.SIGSTOP)
         for nth, client in enumerate(clients, lap * len(clients)):
-            numbers = (f"{number % keys:012}" for number in range(nth * depth, (nth + 1) * depth))
+            numbers = (number % keys for number in range(nth * depth, (nth + 1) * depth))
             client.send(b"".join(encode(*(word.format(number) for word in command)) for number in numbers))
         server.process.send_signal(signal.SIGCONT)
         for client in clients:
@@ -82,31 +93,44 @@ def fill_disk(client: Client) -> None:
     until("the keys leave memory", lambda: int(client.info("memory")["keys_in_memory"]) < COLD_KEYS // 2, pause_seconds=1)
 
 
-def print_counts(session: Session, contender: Contender, profiles: Path, depth: int, laps: int, cold: bool) -> None:
+def fill_long_values(client: Client) -> None:
+    """Writes the keys for --changes."""
+    for size in SORTED_SET_SIZES:
+        client.send_all(encode("ZADD", f"set:{size}", number, f"member:{number}") for number in range(size))
+    client.call("SETRANGE", "string", LONG_STRING_BYTES, "x")
+
+
+def print_counts(session: Session, contender: Contender, profiles: Path, given: Namespace) -> None:
     """Prints a row for each command."""
+    depth, laps, cold = given.depth, given.laps, given.cold
+    keys = COLD_KEYS if cold else min(SORTED_SET_SIZES) if given.changes else KEYS
+    commands = CHANGES if given.changes else {command[0]: command for command in ((GET, SET) if cold else (SET, GET, HSET))}
     profile = profiles / contender.name.replace(" ", "-")
     options = ("--tool=callgrind", "--collect-bus=yes", "--collect-systime=yes", "--compress-strings=no", "--separate-recs=1")
     wrapper = (str(find_program("valgrind")), *options, "--instr-atstart=no", f"--callgrind-out-file={profile}")
     # Under callgrind every command would be slow enough for the slow log.
     directives = ("--slowlog-log-slower-than", "100000000", "--enable-debug-command", "local")
-    launched = session.launcher.single(replace(contender, wrapper=wrapper), *directives)
+    mode = ("--memory-only", "yes") if given.memory_only and contender.is_tinykv else ()
+    launched = session.launcher.single(replace(contender, wrapper=wrapper), *directives, *mode)
     with launched as group, ExitStack() as stack:
         clients = [stack.enter_context(group.leader.connect()) for _ in range(CLIENTS)]
         if cold:
             fill_disk(clients[0])
+        if given.changes:
+            fill_long_values(clients[0])
         control(group.leader, "--instr=on")
         # A SET brings its key into memory, so the cold GET comes first.
-        for dump, command in enumerate((GET, SET) if cold else (SET, GET, HSET), 1):
+        for dump, (name, command) in enumerate(commands.items(), 1):
             if not cold:
-                send(group.leader, clients, command, KEYS, depth, KEYS // CLIENTS)
+                send(group.leader, clients, command, keys, depth, KEYS // CLIENTS)
             control(group.leader, "--zero")
-            send(group.leader, clients, command, COLD_KEYS if cold else KEYS, depth, laps)
+            send(group.leader, clients, command, keys, depth, laps)
             control(group.leader, "--dump")
             counts = read_profile(Path(f"{profile}.{dump}"))
             cells = {column: f"{counts[column] / (laps * CLIENTS * depth):,.1f}" for column in (*EVENTS, *CALLS)}
             if not contender.is_tinykv:
                 cells |= dict.fromkeys(ONLY_OF_TINYKV, "")
-            print_row(f"{command[0]}, {contender.name}", *cells.values())
+            print_row(f"{name}, {contender.name}", *cells.values())
 
 
 def main() -> None:
@@ -115,6 +139,8 @@ def main() -> None:
     parser.add_argument("--depth", type=positive, default=1, help="the commands of a pipeline (%(default)s)")
     parser.add_argument("--laps", type=positive, default=400, help="the pipelines that each client sends (%(default)s)")
     parser.add_argument("--cold", action="store_true", help="GET and SET of keys that are only on disk; only TinyKV has such keys")
+    parser.add_argument("--changes", action="store_true", help="scripts, and small changes of long values")
+    parser.add_argument("--memory-only", action="store_true", help="runs TinyKV in that mode")
     parser.add_argument("--profiles", type=Path, metavar="DIR", help="keeps the profiles in this directory, for callgrind_annotate")
     given = parser.parse_args()
     with start(given) as session:
@@ -123,7 +149,7 @@ def main() -> None:
         print_head(f"per command at -P {given.depth}", *EVENTS, *CALLS)
         for contender in session.contenders:
             if contender.is_tinykv or not given.cold:
-                print_counts(session, contender, profiles, given.depth, given.laps, given.cold)
+                print_counts(session, contender, profiles, given)
 
 
 if __name__ == "__main__":

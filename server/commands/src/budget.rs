@@ -243,23 +243,34 @@ pub fn reserve_small_collections(
     })
 }
 
-/// Reserves the memory for undoing a change inside a large list or stream, which saves a whole node. The undo of other commands saves the
-/// pages that they reserve anyway, or elements that leave the value. Only scripts and transactions call this.
+/// Reserves the memory for undoing a change of a large list or stream, which saves a whole node. The undo of other commands saves the pages
+/// that they reserve anyway, or elements that leave the value. Only scripts and transactions call this.
 #[inline]
 pub fn reserve_undo(txn: &mut Txn<'_>, command: &DataCommand, args: &[&[u8]]) -> CommandResult {
+    const LIST_NODE_BYTES: usize = 1 << 10;
+    const STREAM_NODE_BYTES: usize = 4 << 10;
     /// The nodes of a larger value have records, so a savepoint needs no copies of its own.
     const MOST_BYTES: usize = 1 << 20;
-    let node_bytes = match command.spec.name {
-        "lset" | "linsert" | "lrem" => 1 << 10,
-        "xdel" | "xdelex" | "xackdel" => 4 << 10,
+    /// Many streams have a few entries, and so less than a node.
+    const ENTRY_BYTES: usize = 256;
+    // The most for one command, and for all commands on one key.
+    let (node_bytes, most_bytes) = match command.spec.name {
+        "lset" | "linsert" | "lrem" => (LIST_NODE_BYTES, MOST_BYTES),
+        "lpush" | "rpush" | "lpushx" | "rpushx" | "lpop" | "rpop" | "ltrim" | "lmove"
+        | "rpoplpush" => (LIST_NODE_BYTES, 2 * LIST_NODE_BYTES),
+        "xdel" | "xdelex" | "xackdel" => (STREAM_NODE_BYTES, MOST_BYTES),
+        "xadd" | "xtrim" => (STREAM_NODE_BYTES, 2 * STREAM_NODE_BYTES),
         _ => return Ok(()),
     };
     let Some(key) = args.get(1).filter(|_| txn.level() >= UNDONE_AT_LIMITS) else {
         return Ok(());
     };
-    match flat_bytes_at(txn, key)? {
-        0 => reserve_in(txn, key, node_bytes, MOST_BYTES),
-        _ => Ok(()),
+    let view = txn.view();
+    let elements = view.head(key)?.and_then(|it| it.large_len());
+    view.forget_lookups();
+    match elements {
+        Some(count) => reserve_in(txn, key, node_bytes.min(count * ENTRY_BYTES), most_bytes),
+        None => Ok(()),
     }
 }
 

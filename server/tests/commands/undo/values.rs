@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use keyspace::types::Kind;
 use storage::ids::DbIndex;
+use storage::level::NEWEST;
 
 use super::limits::too_much;
 use super::{line, request, script, state, transaction};
@@ -98,5 +99,31 @@ fn a_change_after_a_rename_copies_nothing() {
         assert_eq!(state(&replica), before, "{row:?}");
         let ((), bytes) = peak_of(|| must_work(&mut replica, &changes));
         assert!(bytes < 100 << 10, "{row:?} has taken {bytes} bytes");
+    }
+}
+
+#[test]
+fn the_saved_ends_of_lists_and_streams_count_towards_the_limit() {
+    let fields = "f v ".repeat(40);
+    let element = "e".repeat(1000);
+    for (fill, times, change) in [
+        (format!("RPUSH % {element}"), 9, "RPOP %"),
+        (
+            format!("XADD % * {}", fields.trim_end()),
+            16,
+            "XADD % * f v",
+        ),
+    ] {
+        let mut replica = filled(TYPES[0], 0, true);
+        let of_each = |text: &str| {
+            let command = |key: usize| line(&text.replace('%', &key.to_string()));
+            Vec::from_iter((0..300).map(command))
+        };
+        (0..times).for_each(|_| must_work(&mut replica, &of_each(&fill)));
+        let mut is_refused = |count: usize| {
+            let request = transaction(&of_each(change)[..count]);
+            replica.submit(NEWEST, 256 << 10, request).is_error()
+        };
+        assert_eq!([is_refused(30), is_refused(300)], [false, true], "{change}");
     }
 }
