@@ -15,7 +15,7 @@
 //! | [`engine`] | The [`engine::Engine`] trait, its LSM implementation, and an in-memory implementation that can lose unsynced writes |
 //! | [`keys`] | The layout of every key in the raft engine and the kv engine |
 //! | [`level`] | Feature levels, which define what the members of a cluster can execute during a rolling upgrade |
-//! | [`overrides`] | The values set by CONFIG SET that apply to all nodes |
+//! | [`overrides`] | Looks up a setting of the cluster |
 //! | [`peer_storage`] | The Raft log and state of one Peer: `append`, `save_ready_state`, log compaction and invariants |
 //! | [`shard`] | The assignment of slots to Regions, and the shard commands that change it |
 //! | [`dirs`], [`paced`] | Directories that survive a power failure; large files that are flushed to disk while they are written |

@@ -1,47 +1,27 @@
-//! How the values of CONFIG SET are kept among the settings of the cluster.
+//! Looks up a setting of the cluster.
+//!
+//! Releases up to 0.13.0 store a value of CONFIG SET as an *override*, under the name `directive@node`. It counts like any other setting.
 
-use crate::ids::StoreId;
-use crate::proto::store::ClusterSettings;
-
-/// A value that a node got by CONFIG SET, and that all nodes follow. It is stored as the setting `directive@node`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Override<'s> {
-    /// The directive.
-    pub name: &'s str,
-    /// The node that got the command.
-    pub store: StoreId,
-    /// The value.
-    pub value: &'s str,
-    version: u64,
-}
-
-impl Override<'_> {
-    /// The name of the setting that holds a node's override of a directive.
-    pub fn key(name: &str, store: StoreId) -> String {
-        format!("{name}@{}", store.get())
-    }
-}
+use crate::proto::store::{ClusterSetting, ClusterSettings};
 
 impl ClusterSettings {
-    /// All overrides, in force or not.
-    pub fn overrides(&self) -> impl Iterator<Item = Override<'_>> {
-        self.values.iter().filter_map(|(key, setting)| {
-            let (name, store) = key.split_once('@')?;
-            Some(Override {
-                name,
-                store: StoreId(store.parse().ok()?),
-                value: &setting.value,
-                version: setting.version,
-            })
-        })
+    /// The setting of a directive that is in force: the newest one.
+    pub fn get(&self, directive: &str) -> Option<&ClusterSetting> {
+        let newer = self.override_of(directive);
+        newer.or_else(|| self.values.get(directive))
     }
 
-    /// The override of a directive that is in force: the newest, unless the directive was set for the cluster after it.
-    pub fn override_of(&self, name: &str) -> Option<Override<'_>> {
-        let since = self.values.get(name).map_or(0, |it| it.version);
-        let newer = self
-            .overrides()
-            .filter(|it| it.name == name && it.version > since);
-        newer.max_by_key(|it| it.version)
+    /// The overrides of a directive, each with the name under which it is stored.
+    pub fn overrides(&self, directive: &str) -> impl Iterator<Item = (&String, &ClusterSetting)> {
+        let is_its = move |key: &str| key.split_once('@').is_some_and(|it| it.0 == directive);
+        self.values.iter().filter(move |(key, _)| is_its(key))
+    }
+
+    /// The newest override of a directive, unless the directive was set after it.
+    pub fn override_of(&self, directive: &str) -> Option<&ClusterSetting> {
+        let since = self.values.get(directive).map_or(0, |it| it.version);
+        let all = self.overrides(directive).map(|(_, setting)| setting);
+        all.filter(|it| it.version > since)
+            .max_by_key(|it| it.version)
     }
 }

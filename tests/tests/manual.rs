@@ -33,6 +33,7 @@ const OPERATORS_PAGES: &[&str] = &[
     "docs/raft-commands.md",
     "docs/security.md",
     "docs/settings.md",
+    "docs/eviction.md",
     "docs/sharding.md",
     "docs/sizing.md",
 ];
@@ -276,6 +277,7 @@ fn is_live(name: &str) -> bool {
         "allkeys-lru",
         "allchannels",
         "hostname",
+        "container",
         "normal 1 2 3",
         "900 1",
         "KEA",

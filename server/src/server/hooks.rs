@@ -8,6 +8,7 @@ use keyspace::dataset::Dataset;
 use node::client::closing;
 use node::region::Region;
 use node::services::Shared;
+use os::tls::Tls;
 use raftstore::{SharedLimits, SharedPriority, UpgradeHold};
 
 pub(super) fn install(
@@ -88,11 +89,13 @@ pub(super) fn install(
         }
         Ok(())
     });
-    on_set(shared, &names(tls::ROWS), |shared, new| {
-        shared.store.tls.replace(&new.tls).map_err(|error| {
-            tracing::warn!("CONFIG SET: {error}");
-            format!("Unable to update TLS configuration: {error}")
-        })
+    let refusal = |error| format!("Unable to update TLS configuration: {error}");
+    for row in tls::ROWS {
+        let check = move |new: &Settings| Tls::open(&new.tls).map(drop).map_err(refusal);
+        shared.store.config.check_with(row.name, check);
+    }
+    on_set(shared, &names(tls::ROWS), move |shared, new| {
+        shared.store.tls.replace(&new.tls).map_err(refusal)
     });
 }
 

@@ -93,11 +93,7 @@ fn serve_until_stopped(
     let link_thread = LinkThread::start_for(&settings)?;
     let members = threads.router().status().members;
     let former = former_addresses::update(&settings, identity.store, &members)?;
-    let backups = settings
-        .backup
-        .is_on()
-        .then(|| backup::start(&shared, identity.is_vacant, former.has_moved))
-        .transpose()?;
+    let backups = backup::start(&shared, identity.is_vacant, former.has_moved)?;
     let end = runtime.block_on(async {
         begin_upkeep(&shared);
         tokio::spawn(region_manager.clone().follow_map(Arc::clone(&shared)));
@@ -119,9 +115,7 @@ fn serve_until_stopped(
     // Replies that clients still wait for may need the links.
     let stopped = runtime.spawn_blocking(move || io_threads.stop());
     runtime.block_on(stopped)?;
-    if let Some(backups) = backups {
-        backups.finish();
-    }
+    backups.finish();
     if let Some(transport) = shared.store.transport() {
         runtime.block_on(transport.shutdown());
     }

@@ -209,7 +209,7 @@ pub(super) fn first_dataset(
 
 /// Refuses `memory-only` if the Root's data shows a use that needs the keys on disk.
 pub(super) fn check_memory_only(settings: &Settings, root: &Dataset) -> anyhow::Result<()> {
-    let maxdisk = root.catalog().settings().values.get("maxdisk");
+    let of_cluster = |name| root.catalog().settings().get(name);
     let conflicts = [
         (
             root.primary().is_some(),
@@ -217,9 +217,14 @@ pub(super) fn check_memory_only(settings: &Settings, root: &Dataset) -> anyhow::
             "REPLICAOF NO ONE",
         ),
         (
-            maxdisk.is_some_and(|it| it.value != "0"),
+            of_cluster("maxdisk").is_some_and(|it| it.value != "0"),
             "has maxdisk",
             "RAFT.CLUSTER SET maxdisk 0",
+        ),
+        (
+            of_cluster("backup-url").is_some_and(|it| !it.value.is_empty()),
+            "has backup-url",
+            "RAFT.CLUSTER UNSET backup-url",
         ),
     ];
     if let Some((_, what, command)) = conflicts
@@ -245,6 +250,8 @@ pub(super) struct Opener {
     pub(super) upgrade_hold: UpgradeHold,
     pub(super) identity: SharedIdentity,
     pub(super) reserve: Arc<Reserve>,
+    /// Every log gets a sibling of it, because backups can be turned on at any time.
+    log_pin: LogPin,
 }
 
 /// Opens a Region's log, and finishes the installation of a snapshot if a crash has interrupted one. Call it before `first_dataset`.
@@ -295,6 +302,7 @@ impl Opener {
             read_leases: ReadLeases::default(),
             upgrade_hold: UpgradeHold::new(settings.hold_upgrade),
             identity: SharedIdentity::default(),
+            log_pin: LogPin::default(),
             reserve,
         })
     }
@@ -333,7 +341,7 @@ impl Opener {
             reserve: Arc::clone(&self.reserve),
             checkpoint_bytes: settings.checkpoint_size_bytes as usize,
             checkpoint_interval: Duration::from_millis(settings.checkpoint_interval_ms),
-            log_pin: settings.backup.is_on().then(LogPin::default),
+            log_pin: Some(self.log_pin.sibling()),
             active_expire: Arc::clone(&self.active_expire),
         };
         let threads = self

@@ -139,8 +139,8 @@ pub(super) fn start(
     );
     let region_manager = RegionManager::open(&shared, opener, kv, engines)?;
     hooks::install(&shared, limits, priority, upgrade_hold);
-    settings::adopt(&shared);
     open_files::enforce_maxclients(config);
+    settings::adopt(&shared);
     Ok(Some(StartedNode {
         shared,
         identity,

@@ -191,9 +191,7 @@ fn remove_keys(txn: &mut Txn<'_>, entry: &RaftCmdRequest) -> storage::Result<()>
     for expired in met.chain(entry.delete_expired.as_ref().map(|expired| &expired.keys)) {
         delete_expired(txn, expired)?;
     }
-    if entry.requests.iter().all(|it| it.evicted.is_empty())
-        || txn.dataset().catalog().forbids_eviction()
-    {
+    if entry.requests.iter().all(|it| it.evicted.is_empty()) || txn.dataset().forbids_eviction() {
         return Ok(());
     }
     for evicted in entry.requests.iter().flat_map(|request| &request.evicted) {

@@ -251,51 +251,51 @@ fn from_level_ten_on_a_scripts_cursors_do_not_depend_on_deleted_elements() {
 
 #[test]
 fn an_eviction_that_follows_config_set_noeviction_is_void() {
-    let machine = machine();
-    let key = EvictedKey {
-        key: "k".into(),
-        ..EvictedKey::default()
-    };
-    let eviction = Request {
-        evicted: vec![key],
-        ..request(0, &[])
-    };
-    let raise = RaftCmdRequest {
-        raise_level: level::OVERRIDES.0,
-        header: Some(RequestHeader::default()),
-        ..RaftCmdRequest::default()
-    };
-    apply(&machine, 1, &raise.encode_to_vec().into()).unwrap();
-    let mut indexes = 2..;
-    let mut run = |request| {
-        apply(
-            &machine,
-            indexes.next().unwrap(),
-            &entry(5, vec![request], &[]),
-        )
-        .unwrap()
-    };
-    for (name, policy, exists) in [
-        ("maxmemory-policy@2", "noeviction", ":1\r\n"),
-        ("maxmemory-policy@1", "allkeys-lru", ":0\r\n"),
-        ("maxmemory-policy@2", "noeviction", ":1\r\n"),
-        ("maxmemory-policy", "allkeys-lru", ":0\r\n"),
-    ] {
-        run(request(0, &[&[b"SET", b"k", b"v"]]));
-        let change = SettingChange {
-            name: name.to_owned(),
-            value: Some(policy.to_owned()),
+    // The previous release executes an eviction after the plain setting.
+    for (level, after_setting) in [(level::PREVIOUS, ":0\r\n"), (level::ALL_SETTINGS, ":1\r\n")] {
+        let machine = machine();
+        let key = EvictedKey {
+            key: "k".into(),
+            ..EvictedKey::default()
         };
-        run(Request {
-            settings: vec![change],
-            ..Request::default()
-        });
-        run(eviction.clone());
-        assert_eq!(
-            run(request(0, &[&[b"EXISTS", b"k"]])),
-            [exists],
-            "{name} {policy}"
-        );
+        let eviction = Request {
+            evicted: vec![key],
+            ..request(0, &[])
+        };
+        let raise = RaftCmdRequest {
+            raise_level: level.0,
+            header: Some(RequestHeader::default()),
+            ..RaftCmdRequest::default()
+        };
+        apply(&machine, 1, &raise.encode_to_vec().into()).unwrap();
+        let mut indexes = 2..;
+        let mut run = |request| {
+            let entry = entry(5, vec![request], &[]);
+            apply(&machine, indexes.next().unwrap(), &entry).unwrap()
+        };
+        for (name, policy, exists) in [
+            ("maxmemory-policy@2", "noeviction", ":1\r\n"),
+            ("maxmemory-policy@1", "allkeys-lru", ":0\r\n"),
+            ("maxmemory-policy@2", "noeviction", ":1\r\n"),
+            ("maxmemory-policy", "allkeys-lru", ":0\r\n"),
+            ("maxmemory-policy", "noeviction", after_setting),
+        ] {
+            run(request(0, &[&[b"SET", b"k", b"v"]]));
+            let change = SettingChange {
+                name: name.to_owned(),
+                value: Some(policy.to_owned()),
+            };
+            run(Request {
+                settings: vec![change],
+                ..Request::default()
+            });
+            run(eviction.clone());
+            assert_eq!(
+                run(request(0, &[&[b"EXISTS", b"k"]])),
+                [exists],
+                "{name} {policy}"
+            );
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tests::process::{Cluster, Server, until};
 
-use super::settings::{PATIENT, lead, ok, restart, say, shows, stop};
+use super::settings::{PATIENT, lead, ok, restart, say, shows, stop, value};
 
 pub(super) const CACHE: [&str; 4] = ["--maxmemory", "2mb", "--maxmemory-policy", "allkeys-lru"];
 
@@ -133,28 +133,73 @@ fn one_mistyped_config_file_does_not_evict_from_a_store() {
     is_cut_down(&cluster.nodes[1]);
 }
 
-#[test]
-fn one_node_without_the_policy_does_not_turn_a_cache_into_a_store() {
-    let mut cluster = Cluster::start(&[&CACHE[..], &PATIENT].concat());
+/// A cache of three nodes. The Regions' indexes of slots take 2 MB.
+fn cache_cluster(sharding: &str) -> Cluster {
+    let limit = if sharding == "yes" { "4mb" } else { "2mb" };
+    let options = [
+        "--sharding",
+        sharding,
+        "--regions-per-node",
+        "1",
+        "--maxmemory",
+        limit,
+    ];
+    let cluster = Cluster::start(&[&CACHE[..], &PATIENT, &options].concat());
+    if sharding == "yes" {
+        shows(&cluster.nodes[0], "INFO raft", "raft_sharding:balanced");
+    }
     becomes_cache(&cluster.nodes[0], true);
-    restart(&mut cluster.nodes[0], &["--maxmemory-policy", "noeviction"]);
-    lead(&cluster.nodes[0]);
-    fill(&cluster.nodes[0]);
-    shows(&cluster.nodes[0], "LATENCY DOCTOR", "noeviction on node 1");
-    is_cut_down(&cluster.nodes[1]);
+    cluster
 }
 
 #[test]
-fn config_set_evicts_but_the_cluster_stays_a_store() {
-    let cluster = Cluster::start(&PATIENT);
-    let leader = &cluster.nodes[cluster.leader(None)];
-    ok(
-        leader,
-        "CONFIG SET maxmemory 2mb maxmemory-policy allkeys-lru evict-stored-data yes",
-    );
-    fill(leader);
-    is_cut_down(leader);
-    assert_eq!(leader.client().info("raft", "raft_is_cache"), "0");
+fn an_election_does_not_evict_what_a_leader_without_the_policy_has_stored() {
+    for (sharding, leader) in [("no", 0), ("yes", 1)] {
+        let mut cluster = cache_cluster(sharding);
+        restart(&mut cluster.nodes[0], &["--maxmemory-policy", "noeviction"]);
+        under(&cluster.nodes[leader], "the cache ends", || {
+            cluster.nodes[0].client().info("raft", "raft_is_cache") == "0"
+        });
+        fill(&cluster.nodes[0]);
+        shows(&cluster.nodes[0], "LATENCY DOCTOR", "noeviction on node 1");
+        is_kept(&cluster.nodes[1]);
+    }
+}
+
+#[test]
+fn after_noeviction_at_a_follower_no_restart_or_election_evicts() {
+    for sharding in ["no", "yes"] {
+        let mut cluster = cache_cluster(sharding);
+        lead(&cluster.nodes[0]);
+        // A consent from the time of the cache does not cover what is stored later.
+        ok(&cluster.nodes[2], "CONFIG SET evict-stored-data yes");
+        ok(&cluster.nodes[2], "CONFIG SET maxmemory-policy noeviction");
+        fill(&cluster.nodes[2]);
+        for at in [2, 0] {
+            restart(&mut cluster.nodes[at], &[]);
+            lead(&cluster.nodes[at]);
+            ok(&cluster.nodes[at], "SET 0 again");
+            assert_eq!(value(&cluster.nodes[at], "maxmemory-policy"), "noeviction");
+            assert_eq!(keys(&cluster.nodes[at]), Some(KEYS));
+        }
+        ok(&cluster.nodes[1], "RAFT.CLUSTER UNSET maxmemory-policy");
+        is_kept(&cluster.nodes[0]);
+        ok(&cluster.nodes[1], "CONFIG SET evict-stored-data yes");
+        is_cut_down(&cluster.nodes[0]);
+        becomes_cache(&cluster.nodes[0], true);
+    }
+}
+
+#[test]
+fn the_restart_of_a_single_node_does_not_evict_what_config_set_has_kept() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut server = Server::start(dir.path(), &CACHE);
+    becomes_cache(&server, true);
+    ok(&server, "CONFIG SET maxmemory-policy noeviction");
+    becomes_cache(&server, false);
+    fill(&server);
+    restart(&mut server, &[]);
+    is_kept(&server);
 }
 
 #[test]

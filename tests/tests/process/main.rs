@@ -41,7 +41,6 @@ mod memory_only;
 mod metrics;
 mod moving;
 mod older_replicas;
-mod overrides;
 mod paged;
 mod pause;
 mod pipelines;

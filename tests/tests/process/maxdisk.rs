@@ -225,7 +225,7 @@ fn one_node_with_maxdisk_does_not_make_a_store_a_cache() {
         first,
         "RAFT.CLUSTER SET maxmemory 2mb maxmemory-policy allkeys-lru",
     );
-    ok(first, "CONFIG SET maxdisk 8mb");
+    ok(first, "CONFIG SET LOCAL maxdisk 8mb");
     until("the leader takes its data for a cache", || {
         lead(first);
         first.dir().join("cache").exists().then_some(())

@@ -78,7 +78,7 @@ fn min_replicas_counts_nodes_through_their_failures() {
 
     // Both replicas execute the refusal of a script alike.
     let [at_leader, at_follower] = &mut clients;
-    expect(at_leader, "CONFIG SET min-replicas-to-write 1", "OK");
+    expect(at_leader, "CONFIG SET LOCAL min-replicas-to-write 1", "OK");
     becomes(at_leader, "SET key 1", "OK");
     expect(at_follower, WRITING_SCRIPT, "NOREPLICAS");
     for client in &mut clients {

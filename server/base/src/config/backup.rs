@@ -27,6 +27,14 @@ impl Choice for BackupRole {
     ];
 }
 
+/// The directives that say where backups go, and how they get there.
+pub const LOCATION: [&str; 4] = [
+    "backup-url",
+    "backup-credentials-file",
+    "backup-role",
+    "backup-key-file",
+];
+
 /// The values of the backup directives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(
@@ -51,6 +59,14 @@ impl BackupSettings {
     pub fn is_on(&self) -> bool {
         !self.url.is_empty()
     }
+
+    /// Whether the directives of [`LOCATION`] have the same values in `other`.
+    pub fn has_location_of(&self, other: &Self) -> bool {
+        self.url == other.url
+            && self.credentials_file == other.credentials_file
+            && self.role == other.role
+            && self.key_file == other.key_file
+    }
 }
 
 /// The rows.
@@ -59,9 +75,10 @@ pub const ROWS: &[Directive] = &[
         "backup-url",
         "\"\"",
         text_of!(backup.url, "a URL or a path"),
-        "The location where backups are stored. Specify `s3://bucket/folder`, or a directory that all nodes share. Use the same value on \
-         every node. An empty value disables backups. See docs/backups.md.",
+        "The location where backups are stored. Specify `s3://bucket/folder`, or a directory that all nodes share. An empty value \
+         disables backups. See docs/backups.md.",
     )
+    .run_time()
     .own(),
     Directive::new(
         "backup-credentials-file",
@@ -69,8 +86,9 @@ pub const ROWS: &[Directive] = &[
         text_of!(backup.credentials_file, "a path"),
         "A file with the credentials for S3. It contains `NAME=value` lines that can set `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, \
          `AWS_REGION` and `AWS_ENDPOINT_URL`. These lines override the environment variables of the same names. If the value is empty, \
-         the server uses only the environment variables.",
+         the server uses only the environment variables. Every node needs the file.",
     )
+    .run_time()
     .own(),
     Directive::new(
         "backup-role",
@@ -80,14 +98,16 @@ pub const ROWS: &[Directive] = &[
          container, and `web-identity` uses the role of the pod's web identity. With `none`, the server uses an access key and contacts \
          no credential service. See docs/buckets.md.",
     )
+    .run_time()
     .own(),
     Directive::new(
         "backup-key-file",
         "\"\"",
         text_of!(backup.key_file, "a path"),
         "A file with the encryption keys for backups, one key per line. The server encrypts with the first key, and can decrypt with any \
-         of the keys. A restore also requires this file. An empty value disables encryption. See docs/buckets.md.",
+         of the keys. Every node needs the file, and so does a restore. An empty value disables encryption. See docs/buckets.md.",
     )
+    .run_time()
     .own(),
     Directive::new(
         "backup-interval",

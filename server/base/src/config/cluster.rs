@@ -294,7 +294,7 @@ pub(super) const ROWS: &[Directive] = &[
          never stop. Set `yes` on bare metal, or for a cache that tolerates a stale read after its virtual machine was paused. See \
          docs/durability.md#read-leases.",
     )
-    .of_leader()
+    .run_time()
     .own(),
     Directive::new(
         "hold-upgrade",

@@ -16,7 +16,7 @@ pub const ROWS: &[Directive] = &[
          for the directives in this section.",
     )
     .aliases(&["hash-max-ziplist-entries"])
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "hash-max-listpack-value",
         "64",
@@ -24,7 +24,7 @@ pub const ROWS: &[Directive] = &[
         "The maximum length, in bytes, of a field or value in a hash that uses the listpack encoding.",
     )
     .aliases(&["hash-max-ziplist-value"])
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "list-max-listpack-size",
         "-2",
@@ -38,7 +38,7 @@ pub const ROWS: &[Directive] = &[
          mean 4, 8, 16, 32 and 64 KB respectively.",
     )
     .aliases(&["list-max-ziplist-size"])
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "set-max-intset-entries",
         "512",
@@ -46,21 +46,21 @@ pub const ROWS: &[Directive] = &[
         "The maximum number of members in a set that uses the intset encoding. An intset is a sorted array, used for sets that contain \
          only integers.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "set-max-listpack-entries",
         "128",
         int_of!(limits.set_max_listpack_entries, 0, LONG_MAX),
         "The maximum number of members in a set that uses the listpack encoding.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "set-max-listpack-value",
         "64",
         int_of!(limits.set_max_listpack_value, 0, LONG_MAX),
         "The maximum length, in bytes, of a member of a set that uses the listpack encoding.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "zset-max-listpack-entries",
         "128",
@@ -68,7 +68,7 @@ pub const ROWS: &[Directive] = &[
         "The maximum number of members in a sorted set that uses the listpack encoding.",
     )
     .aliases(&["zset-max-ziplist-entries"])
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "zset-max-listpack-value",
         "64",
@@ -76,21 +76,21 @@ pub const ROWS: &[Directive] = &[
         "The maximum length, in bytes, of a member of a sorted set that uses the listpack encoding.",
     )
     .aliases(&["zset-max-ziplist-value"])
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "stream-node-max-bytes",
         "4096",
         memory_of!(limits.stream_node_max_bytes, 0, LONG_MAX),
         "The maximum size of a stream node. A stream node is a block in which a stream stores consecutive entries. `0` means no limit.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "stream-node-max-entries",
         "100",
         int_of!(limits.stream_node_max_entries, 0, LONG_MAX),
         "The maximum number of entries in a stream node. `0` means no limit.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "stream-idmp-duration",
         "100",
@@ -98,7 +98,7 @@ pub const ROWS: &[Directive] = &[
         "The time, in seconds, for which a stream remembers an idempotent message (`XADD … IDMP`) to detect duplicates. A stream adopts \
          this value when it is created. Use `XCFGSET` to change the value for one stream.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "stream-idmp-maxsize",
         "100",
@@ -106,7 +106,7 @@ pub const ROWS: &[Directive] = &[
         "The maximum number of idempotent messages (`XADD … IDMP`) that a stream remembers for each producer. A stream adopts this value \
          when it is created.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "hll-sparse-max-bytes",
         "3000",
@@ -114,7 +114,7 @@ pub const ROWS: &[Directive] = &[
         "The maximum size of a HyperLogLog that uses the sparse encoding. A larger HyperLogLog is converted to the dense encoding, which \
          takes 12 KB.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "script-max-work-ms",
         "10000",
@@ -125,7 +125,7 @@ pub const ROWS: &[Directive] = &[
          docs/compatibility.md#scripts.",
     )
     .own()
-    .of_leader(),
+    .run_time(),
 ];
 
 #[cfg(test)]

@@ -6,9 +6,9 @@ use os::logging::LogLevel;
 use super::fields::{
     GB, INT_MAX, LONG_MAX, MB, bool_of, choice_of, int_of, memory_of, secret_of, text_of,
 };
-use super::kind::DirectiveKind;
+use super::kind::{DirectiveKind, format_memory};
 use super::settings::{AppendFsync, DebugAccess, Supervised};
-use super::{accepted, cluster, collections, forms, inert, key_events, memory, stats, tls};
+use super::{accepted, cluster, collections, forms, inert, key_events, lines, memory, stats, tls};
 
 /// One directive: a row of the table.
 #[derive(Debug)]
@@ -33,14 +33,12 @@ pub struct Directive {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DirectiveAccess {
-    /// CONFIG SET may change it.
+    /// CONFIG SET may change it. In a cluster the value is stored in the log, and holds on all nodes.
     RunTime,
-    /// As `RunTime`, but it describes one machine, so CONFIG SET never changes it on other nodes.
+    /// As `RunTime`, but the log holds the change of a user instead of the value.
+    OfUsers,
+    /// CONFIG SET may change it. It describes one machine, so other nodes never follow.
     PerNode,
-    /// As `RunTime`, and it can be set for the cluster. It decides what clients see, so nodes that differ in it are reported.
-    ClusterWide,
-    /// As `ClusterWide`, but only a leader's value has an effect. So CONFIG SET on one node overrides all others.
-    OfLeader,
     /// Only a restart changes it. Redis can change it, so CONFIG SET explains its refusal.
     Confirmed,
     /// Only a restart changes it.
@@ -88,6 +86,8 @@ impl Directive {
         self
     }
 
+    /// Lets CONFIG SET change it, on all nodes. Older versions ignore a setting that they do not know. If that can do harm, give it a
+    /// level in `node::services::settings`.
     pub(super) const fn run_time(mut self) -> Self {
         self.access = DirectiveAccess::RunTime;
         self
@@ -99,15 +99,8 @@ impl Directive {
         self
     }
 
-    /// Marks the directive as cluster-wide. Older versions skip unknown cluster settings, so a new one needs a [`storage::level`].
-    pub(super) const fn cluster_wide(mut self) -> Self {
-        self.access = DirectiveAccess::ClusterWide;
-        self
-    }
-
-    /// Like [`Self::cluster_wide`], for a directive that a leader applies to the clients of all nodes.
-    pub(super) const fn of_leader(mut self) -> Self {
-        self.access = DirectiveAccess::OfLeader;
+    const fn of_users(mut self) -> Self {
+        self.access = DirectiveAccess::OfUsers;
         self
     }
 
@@ -140,20 +133,38 @@ impl Directive {
 
     /// Whether CONFIG SET may change it.
     pub fn is_mutable(&self) -> bool {
-        matches!(
-            self.access,
-            DirectiveAccess::RunTime | DirectiveAccess::PerNode
-        ) || self.is_cluster_wide()
+        self.access == DirectiveAccess::PerNode || self.is_cluster_wide()
     }
 
-    /// Whether RAFT.CLUSTER SET may set it.
+    /// Whether CONFIG SET changes it on all nodes of a cluster.
     pub fn is_cluster_wide(&self) -> bool {
-        self.access == DirectiveAccess::ClusterWide || self.is_of_leader()
+        self.is_stored() || self.is_of_users()
     }
 
-    /// Whether CONFIG SET changes it on all nodes.
-    pub fn is_of_leader(&self) -> bool {
-        self.access == DirectiveAccess::OfLeader
+    /// Whether it can be among the settings of the cluster.
+    pub fn is_stored(&self) -> bool {
+        self.access == DirectiveAccess::RunTime
+    }
+
+    /// Whether it reaches all nodes as a change of a user.
+    pub fn is_of_users(&self) -> bool {
+        self.access == DirectiveAccess::OfUsers
+    }
+
+    /// The value, unless it is a secret.
+    pub fn public<'v>(&self, value: &'v str) -> &'v str {
+        match self.is_secret {
+            true => "(redacted)",
+            false => value,
+        }
+    }
+
+    /// A value from CONFIG GET as an operator would write it, for messages.
+    pub fn shown(&self, value: &str) -> String {
+        match (&self.kind, value.parse()) {
+            (DirectiveKind::Memory { .. }, Ok(bytes)) => format_memory(bytes),
+            _ => lines::quote(self.public(value)),
+        }
     }
 
     /// Whether CONFIG SET accepts only the value in force, and explains why it refuses others.
@@ -192,9 +203,14 @@ pub fn all() -> impl Iterator<Item = &'static Directive> {
     SECTIONS.iter().flat_map(|section| section.rows)
 }
 
-/// The rows that can be set for the cluster.
-pub fn cluster_wide() -> impl Iterator<Item = &'static Directive> {
-    all().filter(|row| row.is_cluster_wide())
+/// The rows that can be among the settings of the cluster.
+pub fn stored() -> impl Iterator<Item = &'static Directive> {
+    with_inert().filter(|row| row.is_stored())
+}
+
+/// Those of them in which a difference between nodes is reported.
+pub fn compared() -> impl Iterator<Item = &'static Directive> {
+    all().filter(|row| row.is_stored())
 }
 
 /// The row of a name or an alias, in any case.
@@ -277,7 +293,7 @@ const NETWORK: &[Directive] = &[
         secret_of!(requirepass, "a password"),
         "The password of the user `default`. Clients send it with `AUTH` or `HELLO`. An empty value means no password.",
     ).secret()
-    .run_time(),
+    .of_users(),
     Directive::new(
         "busy-reply-threshold",
         "5000",
@@ -286,7 +302,7 @@ const NETWORK: &[Directive] = &[
          `FUNCTION KILL` to stop the script. For scripts that write, see `script-max-work-ms`.",
     )
     .aliases(&["lua-time-limit"])
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "proto-max-bulk-len",
         "512mb",
@@ -294,7 +310,7 @@ const NETWORK: &[Directive] = &[
         "The maximum size of one command argument. Unlike in Redis, this directive does not limit strings that grow through `APPEND`, \
          `SETRANGE`, `SETBIT` or `BITFIELD`. The limit for these strings is always `512mb`.",
     )
-    .cluster_wide(),
+    .run_time(),
     Directive::new(
         "client-query-buffer-limit",
         "1gb",
@@ -327,7 +343,7 @@ const NETWORK: &[Directive] = &[
         "notify-keyspace-events",
         "\"\"",
         DirectiveKind::Text { form: "letters", get: key_events::get, set: key_events::set },
-        "Selects the keyspace notifications that this node publishes to its clients. The value is a string of letters with at least one \
+        "Selects the keyspace notifications that the server publishes. The value is a string of letters with at least one \
          channel type and one event class, such as `KEA`. An empty value disables notifications. See docs/compatibility.md#pubsub.\n\
          - Channel types: `K` publishes to `__keyspace@<db>__:<key>`, and `E` publishes to `__keyevent@<db>__:<event>`.\n\
          - Channel types that report which hash fields changed (they need the class `h`): `S` publishes to `__subkeyspace@<db>__:<key>`, \
@@ -339,7 +355,7 @@ const NETWORK: &[Directive] = &[
          whose type has changed.\n\
          - The letter `A` stands for all event classes except `n`, `m`, `o` and `c`.",
     )
-    .cluster_wide(),
+    .run_time(),
     Directive::new(
         "io-threads",
         "0",

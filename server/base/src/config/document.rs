@@ -30,8 +30,8 @@ const HEADING: &str = "\
 # The line \"include /path/to/other.conf\" reads another file at that point.
 #
 # A later line overrides an earlier line, and the command line overrides this file.
-# For a directive that is marked cluster-wide, RAFT.CLUSTER SET sets one value for all nodes.
-# That value overrides this file.
+# In a cluster, CONFIG SET changes all nodes, unless the directive is marked \"per node\". Its value
+# survives restarts, and overrides this file until RAFT.CLUSTER UNSET.
 #
 # tinykv-server --default-config prints this file.
 ";
@@ -94,9 +94,8 @@ fn facts(row: &Directive) -> String {
     }
     let change = match row.kind {
         DirectiveKind::Fixed { .. } => Some("Fixed"),
-        _ if row.is_of_leader() => Some("Always cluster-wide"),
-        _ if row.is_cluster_wide() => Some("Cluster-wide"),
-        _ if row.is_mutable() => None,
+        _ if row.is_cluster_wide() => None,
+        _ if row.is_mutable() => Some("Per node"),
         _ => Some("Needs restart"),
     };
     let origin = (!row.of_redis).then_some("TinyKV only");
@@ -110,13 +109,12 @@ fn facts(row: &Directive) -> String {
 fn notes(row: &Directive) -> Vec<&'static str> {
     let change = match row.kind {
         DirectiveKind::Fixed { .. } => "fixed",
-        _ if row.is_of_leader() => "CONFIG SET can change it on all nodes",
-        _ if row.is_mutable() => "CONFIG SET can change it",
+        _ if row.is_cluster_wide() => "CONFIG SET can change it",
+        _ if row.is_mutable() => "CONFIG SET can change it, per node",
         _ => "a change needs a restart",
     };
     let origin = (!row.of_redis).then_some("TinyKV only");
-    let reach = row.is_cluster_wide().then_some("cluster-wide");
-    std::iter::once(change).chain(reach).chain(origin).collect()
+    std::iter::once(change).chain(origin).collect()
 }
 
 /// The valid values, or `None` if there is no choice, or the default shows them.

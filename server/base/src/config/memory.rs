@@ -151,7 +151,7 @@ pub const ROWS: &[Directive] = &[
          - If `maxdisk` is set, the server manages memory as in a database under every policy, and `maxmemory` never causes keys to be \
          evicted.",
     )
-    .cluster_wide(),
+    .run_time(),
     Directive::new(
         "maxdisk",
         "0",
@@ -159,10 +159,10 @@ pub const ROWS: &[Directive] = &[
         "The limit on the size of the data on a node's disk. `0` means no limit. When the data exceeds the limit, the server evicts keys \
          according to `maxmemory-policy`, so a cache can be many times larger than memory. With `noeviction`, commands that add data fail \
          with an `OOM` error instead. The data directory can take up to three times the limit plus 3 GB. See \
-         docs/settings.md#limit-the-data-on-disk.",
+         docs/eviction.md#limit-the-data-on-disk.",
     )
     .own()
-    .cluster_wide(),
+    .run_time(),
     Directive::new(
         "maxmemory-policy",
         "noeviction",
@@ -179,7 +179,7 @@ pub const ROWS: &[Directive] = &[
          - `volatile-ttl`: evicts the keys that expire soonest. When no key with a TTL is left, commands that need memory fail with an \
          `OOM` error.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "evict-stored-data",
         "no",
@@ -187,10 +187,10 @@ pub const ROWS: &[Directive] = &[
         "Allows the server to evict keys that it stored under `noeviction`, until the data fits `maxmemory` or `maxdisk`. This directive \
          matters if the data already exceeds the limit when you change from `noeviction` to another policy. With `no`, the server evicts \
          nothing in that case: it continues to work as a database, and `LATENCY DOCTOR` reports this. See \
-         docs/settings.md#database-or-cache.",
+         docs/eviction.md.",
     )
     .own()
-    .cluster_wide(),
+    .run_time(),
     Directive::new(
         "import-mode",
         "no",
@@ -199,7 +199,7 @@ pub const ROWS: &[Directive] = &[
          but not removed, and they remain visible to the writes of a connection that has sent `CLIENT IMPORT-SOURCE ON`. Eviction \
          continues as usual. Set the value back to `no` when the tool has finished.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "maxmemory-samples",
         "5",
@@ -208,7 +208,7 @@ pub const ROWS: &[Directive] = &[
          candidate out of twice this number of keys, or out of exactly this number with `volatile-ttl`. This directive does not apply if \
          `maxdisk` is set.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "lfu-log-factor",
         "10",
@@ -216,7 +216,7 @@ pub const ROWS: &[Directive] = &[
         "Controls how slowly the LFU access counter of a key grows. With a higher value, a key needs more accesses to count as frequently \
          used.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "lfu-decay-time",
         "1",
@@ -224,7 +224,7 @@ pub const ROWS: &[Directive] = &[
         "The idle time, in minutes, after which the LFU access counter of a key is decremented by one. With `0`, the counter never \
          decays.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "command-max-memory",
         "0",
@@ -235,7 +235,7 @@ pub const ROWS: &[Directive] = &[
          write. See docs/limits.md.",
     )
     .own()
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "maxmemory-clients",
         "0",

@@ -4,8 +4,9 @@
 //! the documentation. [`Settings`] holds the parsed values, one typed field per row that has a value.
 //!
 //! The values in force are one immutable [`Settings`] behind an atomic pointer. [`Config::load`] takes no lock and sees a consistent set of
-//! values. CONFIG SET builds a changed copy and validates it as a whole. It asks the components that must act on the change to accept it
-//! ([`Config::on_set`]), and then swaps the pointer.
+//! values. CONFIG SET builds a changed copy and validates it as a whole ([`Config::prepare`]). The change takes effect here
+//! ([`Config::apply`]), or on each node as a setting of the cluster ([`Config::adopt`]). Both let the components act on it
+//! ([`Config::on_set`]), and then swap the pointer.
 //!
 //! | module | what it holds |
 //! |---|---|
@@ -74,7 +75,7 @@ use parking_lot::Mutex;
 use directives::Directive;
 use kind::DirectiveKind;
 use overlay::Overlay;
-pub use overlay::{cluster_row, cluster_value};
+pub use overlay::{Conflict, cluster_value};
 pub use peers::PeerAddress;
 pub use rewrite::replace_file;
 pub use settings::{AppendFsync, Limit, OutputLimits, Secret, Settings};
@@ -91,6 +92,8 @@ pub struct Config {
     settings: Arc<ArcSwap<Settings>>,
     /// Serializes writers; readers never wait for it.
     hooks: Mutex<Vec<(&'static str, Hook)>>,
+    /// Like `hooks`, but they only test a value.
+    checks: Mutex<Vec<(&'static str, Hook)>>,
     /// Changed only together with `settings`, under the lock of `hooks`.
     overlay: Mutex<Overlay>,
     file: Option<PathBuf>,
@@ -99,6 +102,14 @@ pub struct Config {
 
 /// A cached handle to the newest values in force ([`Config::follow`]).
 pub type CachedSettings = Cache<Arc<ArcSwap<Settings>>, Arc<Settings>>;
+
+/// A valid CONFIG SET that is not in force yet.
+pub struct Change {
+    /// The directives that it may change, with their values as given.
+    pub values: Vec<(&'static Directive, String)>,
+    /// All values as they would be afterwards.
+    pub after: Settings,
+}
 
 /// Why CONFIG SET did nothing. `Display` is Redis's reply, with its code.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -142,6 +153,7 @@ impl Config {
         Self {
             settings: Arc::new(ArcSwap::from_pointee(settings)),
             hooks: Mutex::new(Vec::new()),
+            checks: Mutex::new(Vec::new()),
             overlay: Mutex::default(),
             file,
             notices,
@@ -163,6 +175,12 @@ impl Config {
         self.settings.load_full()
     }
 
+    /// Like [`Config::snapshot`], but waits for the end of a change whose hooks have run.
+    pub fn settled(&self) -> Arc<Settings> {
+        let _hooks = self.hooks.lock();
+        self.snapshot()
+    }
+
     /// The absolute path of the file that the node was started with. CONFIG REWRITE writes it.
     pub fn file(&self) -> Option<&Path> {
         self.file.as_deref()
@@ -174,6 +192,7 @@ impl Config {
     }
 
     /// Registers a hook that runs when `name` is set at run time. The hook runs under the writers' lock, so it must not set anything.
+    /// Its error means that it cannot act now. A value that it can never use needs [`Config::check_with`].
     ///
     /// # Panics
     /// When no directive has this name.
@@ -182,9 +201,25 @@ impl Config {
         name: &str,
         hook: impl Fn(&Settings) -> Result<(), String> + Send + Sync + 'static,
     ) {
-        let directive =
-            directives::lookup(name).unwrap_or_else(|| panic!("no directive is named {name}"));
-        self.hooks.lock().push((directive.name, Box::new(hook)));
+        self.hooks.lock().push((known(name), Box::new(hook)));
+    }
+
+    /// Registers a test of whether this machine can use a new value of `name`. It must leave the old value in force.
+    ///
+    /// # Panics
+    /// When no directive has this name.
+    pub fn check_with(
+        &self,
+        name: &str,
+        check: impl Fn(&Settings) -> Result<(), String> + Send + Sync + 'static,
+    ) {
+        self.checks.lock().push((known(name), Box::new(check)));
+    }
+
+    fn check_machine(&self, row: &Directive, new: &Settings) -> Result<(), String> {
+        let checks = self.checks.lock();
+        let mut concerned = checks.iter().filter(|(name, _)| *name == row.name);
+        concerned.try_for_each(|(_, check)| check(new))
     }
 
     /// CONFIG GET: names and values of the directives whose name satisfies `matches`, in the table's order.
@@ -208,39 +243,63 @@ impl Config {
         found
     }
 
-    /// CONFIG SET: all pairs or none.
+    /// CONFIG SET on this node alone: all pairs or none.
     pub fn set(&self, pairs: &[(&str, &str)]) -> Result<(), SetError> {
-        let hooks = self.hooks.lock();
+        self.apply(&self.prepare(pairs)?.values)
+    }
+
+    /// Validates the pairs of CONFIG SET, and changes nothing.
+    pub fn prepare(&self, pairs: &[(&str, &str)]) -> Result<Change, SetError> {
         let old = self.snapshot();
-        let targets = resolve(pairs, &old)?;
-        let mut new = Settings::clone(&old);
-        for (directive, value) in &targets {
-            directive
-                .kind
-                .set_at_run_time(&mut new, value)
-                .map_err(|reason| refused(directive, reason))?;
-            if directive.is_confirmed() && directive.kind.get(&new) != directive.kind.get(&old) {
-                return Err(refused(directive, NEEDS_RESTART.to_owned()));
+        let mut values = resolve(pairs, &old)?;
+        let after = changed(&old, &values)?;
+        values.retain(|(row, _)| row.is_mutable());
+        for (row, _) in &values {
+            self.check_machine(row, &after)
+                .map_err(|reason| refused(row, reason))?;
+        }
+        for (row, value) in &values {
+            if matches!(row.kind, DirectiveKind::Inert(_)) {
+                let reason = redis_only::unmet(row.name, std::slice::from_ref(value))
+                    .unwrap_or("TinyKV does not use this directive");
+                tracing::warn!("CONFIG SET {} has no effect: {reason}", row.name);
             }
         }
-        if let Some((directive, _)) = targets.first() {
-            new.check().map_err(|reason| refused(directive, reason))?;
-        }
-        let rows: Vec<_> = targets.iter().map(|(row, _)| *row).collect();
+        Ok(Change { values, after })
+    }
+
+    /// Puts values of a [`Change`] in force on this node alone: all or none.
+    pub fn apply(&self, values: &[(&'static Directive, String)]) -> Result<(), SetError> {
+        let hooks = self.hooks.lock();
+        let old = self.snapshot();
+        let new = changed(&old, values)?;
+        let rows: Vec<_> = values.iter().map(|(row, _)| *row).collect();
         run_hooks(&hooks, &rows, &old, &new)?;
-        for (directive, value) in targets
-            .iter()
-            .filter(|(row, _)| matches!(row.kind, DirectiveKind::Inert(_)))
-        {
-            let reason = redis_only::unmet(directive.name, &[(*value).to_owned()])
-                .unwrap_or("TinyKV does not use this directive");
-            tracing::warn!("CONFIG SET {} has no effect: {reason}", directive.name);
-        }
-        let mut overlay = self.overlay.lock();
-        overlay.note_set_here(&rows);
         self.settings.store(Arc::new(new));
         Ok(())
     }
+}
+
+fn known(name: &str) -> &'static str {
+    let row = directives::lookup(name).unwrap_or_else(|| panic!("no directive is named {name}"));
+    row.name
+}
+
+/// A copy of `old` with these values, validated as a whole.
+fn changed(old: &Settings, values: &[(&Directive, String)]) -> Result<Settings, SetError> {
+    let mut new = old.clone();
+    for (row, value) in values {
+        row.kind
+            .set_at_run_time(&mut new, value)
+            .map_err(|reason| refused(row, reason))?;
+        if row.is_confirmed() && row.kind.get(&new) != row.kind.get(old) {
+            return Err(refused(row, NEEDS_RESTART.to_owned()));
+        }
+    }
+    if let Some((row, _)) = values.first() {
+        new.check().map_err(|reason| refused(row, reason))?;
+    }
+    Ok(new)
 }
 
 /// Runs the hooks for a change of `rows`. If one refuses, the earlier hooks get the old values back.
@@ -269,11 +328,11 @@ fn run_hooks(
 }
 
 /// Finds every directive, and refuses any that may not be set.
-fn resolve<'a>(
-    pairs: &[(&str, &'a str)],
+fn resolve(
+    pairs: &[(&str, &str)],
     in_force: &Settings,
-) -> Result<Vec<(&'static Directive, &'a str)>, SetError> {
-    let mut targets: Vec<(&'static Directive, &'a str)> = Vec::with_capacity(pairs.len());
+) -> Result<Vec<(&'static Directive, String)>, SetError> {
+    let mut targets = Vec::with_capacity(pairs.len());
     let mut first_refusal = None;
     for (at, (name, value)) in pairs.iter().enumerate() {
         let Some(directive) = directives::with_inert().find(|row| row.is_named(name)) else {
@@ -293,7 +352,7 @@ fn resolve<'a>(
             first_refusal
                 .get_or_insert_with(|| refused(directive, "duplicate parameter".to_owned()));
         }
-        targets.push((directive, value));
+        targets.push((directive, (*value).to_owned()));
     }
     first_refusal.map_or(Ok(targets), Err)
 }

@@ -1,178 +1,172 @@
 //! The settings of the cluster, on top of this node's own values.
 //!
-//! A node's *own* values come from its file, its command line and CONFIG SET. A setting of the cluster overrides the own value, at the
-//! start and whenever it is set again. CONFIG SET overrides it in turn. So the last command wins, and a restart returns to the cluster's
-//! value.
-//!
-//! On top of all that lie the [overrides](storage::overrides), which CONFIG SET on any node makes. The value below is the *base*.
+//! A node's *own* values come from its file and its command line. A setting of the cluster replaces the own value, at the start and
+//! whenever it is set again. A change of this node alone ([`Config::apply`]) lasts until one of these two events.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use storage::proto::command::StoreSettings;
-use storage::proto::store::ClusterSettings;
+use storage::proto::store::{ClusterSetting, ClusterSettings};
 
 use super::directives::{self, Directive};
 use super::settings::Settings;
+use super::source::Assignment;
 use super::{Config, SetError, run_hooks};
 
 /// Where the values in force come from.
 #[derive(Clone, Default)]
 pub(super) struct Overlay {
-    /// The cluster's settings, as last adopted.
-    cluster: ClusterSettings,
-    /// The own values that are not in force.
+    /// The version of the cluster's settings that was last adopted.
+    version: u64,
+    /// Those of its settings that this node has applied.
+    applied: BTreeMap<&'static str, ClusterSetting>,
+    /// Why this node cannot apply the others.
+    unapplied: BTreeMap<&'static str, String>,
+    /// The own values that these settings have replaced.
     hidden: BTreeMap<&'static str, String>,
-    /// The directives whose base value comes from CONFIG SET.
-    set_here: BTreeSet<&'static str>,
-    /// The base values of the directives that have an override.
-    base: BTreeMap<&'static str, String>,
+    /// The values that the file and the command line name. A default is not among them, unless a line says so.
+    given: BTreeMap<&'static str, String>,
+}
+
+/// A directive whose value on this node is not the one that its operator may expect.
+pub enum Conflict {
+    /// The setting of the cluster wins over the configuration.
+    Ignored {
+        /// The value in the file or on the command line.
+        given: String,
+        /// The value that is set for the cluster.
+        of_cluster: String,
+    },
+    /// This machine cannot use the setting of the cluster, for this reason.
+    Unapplied(String),
 }
 
 impl Overlay {
-    fn base_value(&self, row: &Directive, settings: &Settings) -> String {
-        self.base
-            .get(row.name)
-            .cloned()
-            .unwrap_or_else(|| row.kind.get(settings))
-    }
-
-    pub(super) fn note_set_here(&mut self, rows: &[&Directive]) {
-        for row in rows {
-            self.hidden.remove(row.name);
-            self.base.remove(row.name);
-            self.set_here.insert(row.name);
+    /// The state of a node that has just read these lines.
+    pub(super) fn of(assignments: &[Assignment], settings: &Settings) -> Self {
+        let rows = assignments
+            .iter()
+            .filter_map(|line| directives::lookup(&line.name));
+        Self {
+            given: rows.map(|row| (row.name, row.kind.get(settings))).collect(),
+            ..Self::default()
         }
     }
 
-    /// Applies the changes in the cluster's settings to `settings`. Returns the rows that it has written.
-    fn follow(
-        &mut self,
-        cluster: &ClusterSettings,
-        settings: &mut Settings,
-    ) -> Vec<&'static Directive> {
-        let mut written = Vec::new();
-        for row in directives::cluster_wide() {
-            let before = row.kind.get(settings);
-            if let Some(base) = self.base.remove(row.name) {
-                write(row, &base, settings);
-            }
-            let value = match cluster.values.get(row.name) {
-                same if same == self.cluster.values.get(row.name) => None,
-                Some(setting) => {
-                    let own = self.hidden.entry(row.name);
-                    own.or_insert_with(|| row.kind.get(settings));
-                    self.set_here.remove(row.name);
-                    Some(setting.value.clone())
-                }
-                None => self.hidden.remove(row.name),
-            };
-            if let Some(value) = &value {
-                write(row, value, settings);
-            }
-            if let Some(newest) = cluster.override_of(row.name) {
-                self.base.insert(row.name, row.kind.get(settings));
-                write(row, newest.value, settings);
-            }
-            if value.is_some() || row.kind.get(settings) != before {
-                written.push(row);
-            }
+    /// Notes that the file now has the values in force.
+    pub(super) fn note_rewrite(&mut self, in_force: &Settings) {
+        self.hidden.clear();
+        for row in directives::all() {
+            let given = self.given.entry(row.name);
+            given.and_modify(|value| *value = row.kind.get(in_force));
         }
-        self.cluster = cluster.clone();
-        written
     }
-}
 
-/// Writes a value that was checked before. It fails only if another version accepted a value that this version refuses.
-fn write(row: &Directive, value: &str, settings: &mut Settings) {
-    if let Err(reason) = row.kind.set_at_run_time(settings, value) {
-        tracing::error!("{} {value} has no effect on this node: {reason}", row.name);
+    fn conflict(&self, row: &Directive) -> Option<Conflict> {
+        if let Some(reason) = self.unapplied.get(row.name) {
+            return Some(Conflict::Unapplied(reason.clone()));
+        }
+        let (given, setting) = self.given.get(row.name).zip(self.applied.get(row.name))?;
+        (*given != setting.value).then(|| Conflict::Ignored {
+            given: row.shown(given),
+            of_cluster: row.shown(&setting.value),
+        })
+    }
+
+    fn log_change(&self, row: &Directive, settings: &Settings) {
+        let (name, value) = (row.name, row.shown(&row.kind.get(settings)));
+        match self.conflict(row) {
+            Some(Conflict::Ignored { given, .. }) => tracing::warn!(
+                "{name} {given} in this node's configuration has no effect, because {value} is set for the cluster. To use the \
+                 configuration, send RAFT.CLUSTER UNSET {name}"
+            ),
+            _ if self.applied.contains_key(name) => {
+                tracing::info!("{name} is {value}, as set for the cluster")
+            }
+            _ => tracing::info!("{name} is {value}, this node's own value"),
+        }
     }
 }
 
 impl Config {
-    /// Puts the cluster's settings in force atomically. Fails if a component cannot act now; the caller must then retry.
+    /// Puts the cluster's settings in force atomically. A value that this machine cannot use is left out, and the next call tries it
+    /// again. Fails if a component cannot act now; the caller must then retry.
     pub fn adopt(&self, cluster: &ClusterSettings) -> Result<(), SetError> {
         let hooks = self.hooks.lock();
         let old = self.snapshot();
         let (mut new, mut next) = (Settings::clone(&old), self.overlay.lock().clone());
-        let rows = next.follow(cluster, &mut new);
-        run_hooks(&hooks, &rows, &old, &new)?;
-        for row in rows {
-            let (name, value) = (row.name, row.kind.line_value(&new));
-            match cluster.override_of(name) {
-                Some(it) => {
-                    tracing::info!("{name} is {value}, after CONFIG SET on node {}", it.store)
-                }
-                None if cluster.values.contains_key(name) => {
-                    tracing::info!("{name} is {value}, as set for the cluster")
-                }
-                None => tracing::info!("{name} is {value}, this node's own value"),
+        let (reported, mut rows) = (std::mem::take(&mut next.unapplied), Vec::new());
+        for row in directives::stored() {
+            let (name, setting) = (row.name, cluster.get(row.name));
+            if setting == next.applied.get(name) {
+                continue;
             }
+            let before = row.kind.get(&new);
+            if let Some(value) = setting.map(|it| &it.value).or(next.hidden.get(name)) {
+                match self.with_value(&new, row, value) {
+                    Ok(changed) => new = changed,
+                    Err(reason) => {
+                        if reported.get(name) != Some(&reason) {
+                            tracing::warn!("this node cannot apply the cluster's {name}: {reason}");
+                        }
+                        next.unapplied.insert(name, reason);
+                        continue;
+                    }
+                }
+            }
+            if let Some(setting) = setting {
+                next.hidden.entry(name).or_insert(before);
+                next.applied.insert(name, setting.clone());
+            } else {
+                next.hidden.remove(name);
+                next.applied.remove(name);
+            }
+            rows.push(row);
         }
+        run_hooks(&hooks, &rows, &old, &new)?;
+        rows.iter().for_each(|row| next.log_change(row, &new));
+        next.version = cluster.version;
         let mut overlay = self.overlay.lock();
         *overlay = next;
-        self.settings.store(Arc::new(new));
+        if !rows.is_empty() {
+            self.settings.store(Arc::new(new));
+        }
         Ok(())
     }
 
-    /// The base values of the directives that can be set for the cluster.
-    pub fn cluster_wide(&self) -> StoreSettings {
+    fn with_value(&self, old: &Settings, row: &Directive, value: &str) -> Result<Settings, String> {
+        let mut new = old.clone();
+        row.kind.set_at_run_time(&mut new, value)?;
+        new.check()?;
+        self.check_machine(row, &new)?;
+        Ok(new)
+    }
+
+    /// The values in force that nodes compare, in the form of [`Directive::public`].
+    pub fn compared(&self) -> StoreSettings {
         let (overlay, settings) = (self.overlay.lock(), self.load());
-        let value = |row: &Directive| (row.name.to_owned(), overlay.base_value(row, &settings));
+        let value = |row: &Directive| {
+            let value = row.public(&row.kind.get(&settings)).to_owned();
+            (row.name.to_owned(), value)
+        };
         StoreSettings {
-            version: overlay.cluster.version,
-            values: directives::cluster_wide().map(value).collect(),
+            version: overlay.version,
+            values: directives::compared().map(value).collect(),
         }
     }
 
-    /// The value that a directive would have here without overrides. `None` for an unknown name.
-    pub fn base_value(&self, name: &str) -> Option<String> {
-        Some(
-            self.overlay
-                .lock()
-                .base_value(directives::lookup(name)?, &self.load()),
-        )
-    }
-
-    /// Whether the base value comes from CONFIG SET.
-    pub fn is_set_here(&self, name: &str) -> bool {
-        self.overlay.lock().set_here.contains(name)
-    }
-
-    /// This node's own values.
-    pub(super) fn own(&self) -> Settings {
+    /// The directives in which this node's configuration or machine conflicts with the settings of the cluster.
+    pub fn conflicts(&self) -> Vec<(&'static str, Conflict)> {
         let overlay = self.overlay.lock();
-        let mut own = Settings::clone(&self.load());
-        for row in directives::cluster_wide() {
-            if let Some(value) = overlay.hidden.get(row.name).or(overlay.base.get(row.name)) {
-                write(row, value, &mut own);
-            }
-        }
-        own
-    }
-}
-
-/// The row of a directive that can be set for the cluster, or else the reason why it cannot.
-pub fn cluster_row(name: &str) -> Result<&'static Directive, String> {
-    match directives::with_inert().find(|row| row.is_named(name)) {
-        Some(row) if row.is_cluster_wide() => Ok(row),
-        Some(row) if row.is_mutable() => Err(format!(
-            "{} is not cluster-wide: send CONFIG SET to each node",
-            row.name
-        )),
-        Some(row) => Err(format!(
-            "{} is not cluster-wide: set it in the file of each node",
-            row.name
-        )),
-        None => Err(format!("no directive is named '{name}'")),
+        let conflict = |row: &Directive| Some((row.name, overlay.conflict(row)?));
+        directives::compared().filter_map(conflict).collect()
     }
 }
 
 /// A value as CONFIG GET would show it, or why it is refused.
 pub fn cluster_value(row: &Directive, value: &str) -> Result<String, String> {
     let mut settings = Settings::default();
-    let set = row.kind.set_at_run_time(&mut settings, value);
-    set.map_err(|reason| format!("{}: {reason}", row.name))?;
+    row.kind.set_at_run_time(&mut settings, value)?;
     Ok(row.kind.get(&settings))
 }

@@ -55,8 +55,8 @@ pub const ROWS: &[Directive] = &[
         "masteruser",
         "\"\"",
         text_of!(replication.user, "a user name"),
-        "The user as which `REPLICAOF` authenticates to a Redis primary. An empty value means the user `default`. Set it on every node, \
-         because whichever node is the leader opens the connection.",
+        "The user as which `REPLICAOF` authenticates to a Redis primary. An empty value means the user `default`. In a cluster, \
+         the leader opens the connection.",
     ).secret()
     .aliases(&["primaryuser"])
     .run_time(),
@@ -64,7 +64,7 @@ pub const ROWS: &[Directive] = &[
         "masterauth",
         "\"\"",
         secret_of!(replication.password, "a password"),
-        "The password of `masteruser`. Set it on every node.",
+        "The password of `masteruser`. In a cluster, `CONFIG SET` stores it in the Raft log, and therefore in backups.",
     ).secret()
     .aliases(&["primaryauth"])
     .run_time(),
@@ -107,7 +107,7 @@ pub const ROWS: &[Directive] = &[
          disables the check. See docs/compatibility.md#safeguards-of-replication.",
     )
     .aliases(&["min-slaves-to-write"])
-    .cluster_wide(),
+    .run_time(),
     Directive::new(
         "min-replicas-max-lag",
         "10",
@@ -116,7 +116,7 @@ pub const ROWS: &[Directive] = &[
          `min-replicas-to-write`.",
     )
     .aliases(&["min-slaves-max-lag"])
-    .cluster_wide(),
+    .run_time(),
     Directive::new(
         "replica-priority",
         "100",
@@ -135,5 +135,5 @@ pub const ROWS: &[Directive] = &[
          `MASTERDOWN` error while the `REPLICAOF` connection is down or a full synchronisation is in progress.",
     )
     .aliases(&["slave-serve-stale-data"])
-    .cluster_wide(),
+    .run_time(),
 ];

@@ -1,4 +1,4 @@
-//! CONFIG REWRITE: brings the file up to date with this node's own values, and keeps its comments and its order.
+//! CONFIG REWRITE: brings the file up to date with the values in force, and keeps its comments and its order.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -35,9 +35,11 @@ impl Config {
     /// CONFIG REWRITE. The file is replaced atomically, so a crash leaves either the old or the new one.
     pub fn rewrite(&self) -> Result<(), RewriteError> {
         let path = self.file().ok_or(RewriteError::NoFile)?;
+        let _no_change = self.hooks.lock();
         let bytes = fs::read(path)?;
         let said = source::read_settings(path)?;
-        replace_file(path, &updated(&bytes, &said, &self.own()))?;
+        replace_file(path, &updated(&bytes, &said, &self.load()))?;
+        self.overlay.lock().note_rewrite(&self.load());
         Ok(())
     }
 }

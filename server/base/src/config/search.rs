@@ -20,7 +20,7 @@ pub const ROWS: &[Directive] = &[
         int_of!(search.dialect, 1, 4),
         "The query dialect for queries that do not specify `DIALECT`. See docs/search.md.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "search-default-scorer",
         "BM25STD",
@@ -36,7 +36,7 @@ pub const ROWS: &[Directive] = &[
         },
         "The scoring function for queries that do not specify `SCORER`.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "search-timeout",
         "5000",
@@ -44,7 +44,7 @@ pub const ROWS: &[Directive] = &[
         "The timeout, in milliseconds, for searches that do not specify `TIMEOUT`. `0` means no timeout. A search that times out returns \
          an error and never a partial result, regardless of `search-on-timeout`. The default in Redis is 500.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "search-min-prefix",
         "1",
@@ -52,21 +52,21 @@ pub const ROWS: &[Directive] = &[
         "The minimum length, in bytes, of the text in a prefix, suffix or infix query. Shorter text matches nothing. The default in Redis \
          is 2.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "search-min-stem-len",
         "4",
         int_of!(search.min_stem_length, 2, U32_MAX),
         "The minimum length, in bytes, that a word in a document needs to be matched by its stem.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "search-min-phonetic-term-len",
         "3",
         int_of!(search.min_phonetic_length, 1, i64::MAX as u64),
         "The minimum length, in bytes, that a word in a document needs to be matched phonetically.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "search-max-prefix-expansions",
         "4294967295",
@@ -74,21 +74,21 @@ pub const ROWS: &[Directive] = &[
         "The maximum number of words or tags to which one pattern in a query may expand. A pattern that matches more causes an error. \
          Redis has a default of 200, and ignores the additional matches instead.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "search-max-search-results",
         "1000000",
         int_of!(search.max_search_rows, 0, UNLIMITED_ROWS),
         "The maximum number of results that an `FT.SEARCH` command may request.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "search-max-aggregate-results",
         "1000000",
         int_of!(search.max_aggregate_rows, 0, UNLIMITED_ROWS),
         "The maximum number of rows that an `FT.AGGREGATE` command may request.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "search-multi-text-slop",
         "100",
@@ -96,28 +96,28 @@ pub const ROWS: &[Directive] = &[
         "The distance, in words, between consecutive values of a multi-value text field, such as a JSON array. A query with a smaller \
          `SLOP` matches only within one value.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "search-bm25std-tanh-factor",
         "4",
         int_of!(search.tanh_factor, 1, 10_000),
         "The factor by which the scorer `BM25STD.TANH` divides a score before it applies the tanh function.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "search-cursor-max-idle",
         "300000",
         int_of!(search.cursor_max_idle_ms, 1, LONG_MAX),
         "The maximum time, in milliseconds, that a search cursor may remain idle between reads.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "search-index-cursor-limit",
         "128",
         int_of!(search.cursors_of_index, 0, LONG_MAX),
         "The maximum number of open cursors per search index on each node.",
     )
-    .of_leader(),
+    .run_time(),
 ];
 
 /// The options of FT.CONFIG whose names do not follow from those of their directives.

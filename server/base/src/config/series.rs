@@ -20,7 +20,7 @@ pub const ROWS: &[Directive] = &[
         int_of!(series.retention_ms, 0, LONG_MAX),
         "The default `RETENTION` of a new time series, in milliseconds. `0` keeps all samples. See docs/timeseries.md.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "ts-duplicate-policy",
         "block",
@@ -35,21 +35,21 @@ pub const ROWS: &[Directive] = &[
         "The default `DUPLICATE_POLICY` of a new time series. It also applies to the destination series that `ts-compaction-policy` \
          creates.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "ts-ignore-max-time-diff",
         "0",
         int_of!(series.ignore_ms, 0, LONG_MAX),
         "The default maximum time difference in the `IGNORE` option of a new time series, in milliseconds.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "ts-ignore-max-val-diff",
         "0.000000",
         DirectiveKind::Text { form: "a number", get: ignore_value, set: set_ignore_value },
         "The default maximum value difference in the `IGNORE` option of a new time series.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "ts-chunk-size-bytes",
         "4096",
@@ -60,7 +60,7 @@ pub const ROWS: &[Directive] = &[
         },
         "The default `CHUNK_SIZE` of a new time series, in bytes.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "ts-compaction-policy",
         "\"\"",
@@ -68,7 +68,7 @@ pub const ROWS: &[Directive] = &[
         "The compaction rules for each time series that `TS.ADD`, `TS.INCRBY` or `TS.DECRBY` creates. An example with two rules is \
          `max:1M:1d;avg:1h:0`.",
     )
-    .of_leader(),
+    .run_time(),
     Directive::new(
         "ts-encoding",
         "compressed",
@@ -83,7 +83,7 @@ pub const ROWS: &[Directive] = &[
         "The `ENCODING` of the destination series that `ts-compaction-policy` creates. As in Redis, this directive does not affect other \
          time series.",
     )
-    .of_leader(),
+    .run_time(),
 ];
 
 fn position(names: &[&str], value: &str, what: &str) -> Result<u32, String> {

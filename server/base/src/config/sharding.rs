@@ -44,7 +44,7 @@ pub const ROWS: &[Directive] = &[
          least one. A cluster has at most 256 Regions, or at most 1024 with `shard-replicas`. Changing the value moves slots between \
          Regions.",
     )
-    .of_leader()
+    .run_time()
     .own(),
     Directive::new(
         "shard-replicas",
@@ -54,7 +54,7 @@ pub const ROWS: &[Directive] = &[
          three times as much data as one node. `0` keeps the cluster's current number of replicas. Until another value has been set, \
          every node has a replica of every Region. See docs/placement.md.",
     )
-    .of_leader()
+    .run_time()
     .own(),
     Directive::new(
         "shard-replace-after",
@@ -63,7 +63,7 @@ pub const ROWS: &[Directive] = &[
         "The time, in seconds, after which the cluster replaces the replicas of an unreachable node with new replicas on other nodes. It \
          applies only with `shard-replicas`. Keep the value above the time that a node needs to restart.",
     )
-    .of_leader()
+    .run_time()
     .own(),
     Directive::new(
         "shard-weigh-interval",
@@ -73,7 +73,7 @@ pub const ROWS: &[Directive] = &[
          cluster moves slots if three consecutive checks find that the Regions (shards) are unbalanced. With `0`, all Regions get the \
          same number of slots.",
     )
-    .of_leader()
+    .run_time()
     .own(),
     Directive::new(
         "root-voters",
@@ -84,7 +84,7 @@ pub const ROWS: &[Directive] = &[
          other Regions like any node. More voters tolerate more simultaneous failures, but increase the load on the leader of the Root \
          Region. A value below `shard-replicas` is raised to `shard-replicas`.",
     )
-    .of_leader()
+    .run_time()
     .own(),
     Directive::new(
         "zone",
@@ -103,7 +103,7 @@ pub const ROWS: &[Directive] = &[
          `no`, only commands for the same slot keep their order, and other clients can see a part of an `MSET`. The Regions (shards) then \
          work in parallel, which is faster, and may suit a cache. With `cluster-enabled yes`, the order is always kept only within a slot.",
     )
-    .cluster_wide()
+    .run_time()
     .own(),
 ];
 

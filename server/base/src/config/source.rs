@@ -6,6 +6,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use super::overlay::Overlay;
 use super::settings::Settings;
 use super::settle::settle;
 use super::{Config, advice, include, lines, text};
@@ -152,9 +153,7 @@ fn read_args(
         reading.standard_input();
     }
     reading.options(options);
-    let (settings, notices) = reading.settle()?;
-    let config = Config::from_parts(settings, file, notices);
-    Ok(Invocation::Serve(Box::new(config)))
+    Ok(Invocation::Serve(Box::new(reading.settle(file)?)))
 }
 
 /// Makes a path absolute. Without a working directory the path stays as it is; reading it then fails with an error.
@@ -175,16 +174,19 @@ pub(super) fn read_settings(file: &Path) -> Result<Settings, ConfigError> {
 }
 
 impl ConfigReader {
-    /// The values in force, and the notices for the operator.
-    fn settle(mut self) -> Result<(Settings, Vec<String>), ConfigError> {
+    /// The configuration that all input gives.
+    fn settle(mut self, file: Option<PathBuf>) -> Result<Config, ConfigError> {
         let settled = settle(&self.assignments, self.is_disposable);
         let contradiction = settled.contradiction(&self.assignments);
         self.complaints.extend(settled.complaints);
         self.complaints.extend(contradiction);
-        match self.complaints.is_empty() {
-            true => Ok((settled.settings, settled.notices)),
-            false => Err(ConfigError(self.complaints)),
+        if !self.complaints.is_empty() {
+            return Err(ConfigError(self.complaints));
         }
+        let overlay = Overlay::of(&self.assignments, &settled.settings);
+        let config = Config::from_parts(settled.settings, file, settled.notices);
+        *config.overlay.lock() = overlay;
+        Ok(config)
     }
 
     /// `--name value...`: the values reach up to the next word that begins with `--`. Redis joins the words to lines, so one of

@@ -98,7 +98,7 @@ pub fn enforce_maxclients(config: &Config) {
     let settings = config.snapshot();
     let at_start = settings.maxclients;
     let taken = others(&settings) + for_tables(&settings);
-    config.on_set("maxclients", move |settings| {
+    config.check_with("maxclients", move |settings| {
         let clients = settings.maxclients;
         if clients <= at_start {
             return Ok(());

@@ -1,7 +1,9 @@
 //! The status of backups, for INFO, metrics and the status page.
 
 use std::fmt;
+use std::time::Instant;
 
+use base::config::backup::BackupSettings;
 use parking_lot::Mutex;
 use storage::proto::backup::{Cut, Lineage};
 
@@ -59,6 +61,10 @@ pub struct BackupSurvey {
 /// The status of backups. Every node reads the times from the backups themselves. The errors are this node's own.
 #[derive(Clone, Debug, Default)]
 pub struct BackupState {
+    /// The location that this status is about. It follows the settings once the end of the log is saved at the previous location.
+    pub location: BackupSettings,
+    /// When this node began to use it.
+    pub since: Option<Instant>,
     /// The cluster's newest series.
     pub series: String,
     /// Unix time of its newest backup; 0: none.
@@ -109,9 +115,9 @@ impl BackupFacts {
             &shared.store.config.load().backup,
             shared.backups.state.lock().clone(),
         );
-        let uptime = shared.store.started.elapsed().as_secs();
+        let since = state.since.unwrap_or(shared.store.started);
         let age = |at_ms: u64| match at_ms {
-            0 => uptime,
+            0 => since.elapsed().as_secs(),
             _ => shared.store.time.unix_now_ms().saturating_sub(at_ms) / 1000,
         };
         let late = |what: &str, seconds: u64| {
@@ -124,6 +130,7 @@ impl BackupFacts {
         let limit = settings.interval_seconds * 3 / 2 + log_limit;
         let (status, problem) = match state.log_error.as_ref().or(state.error.as_ref()) {
             _ if !settings.is_on() => ("off", None),
+            _ if !settings.has_location_of(&state.location) => ("starting", None),
             Some(error) => ("err", Some(error.clone())),
             None if age(state.log_until_ms) > log_limit && shared.regions.is_sharded() => {
                 let cause = state

@@ -3,7 +3,7 @@
 //! | file | what it holds |
 //! |---|---|
 //! | [`registry`], `handlers` | every command by name; the kinds of handlers |
-//! | [`users`], [`settings`], [`overrides`] | changes of users, of the cluster's settings and by CONFIG SET, on all nodes |
+//! | [`users`], [`settings`] | changes of users and of settings, on all nodes |
 //! | [`pubsub`], [`events`] | messages to subscribers on all nodes; keyspace notifications |
 //! | [`feeds`] | keyspace notifications and invalidations from placed Regions |
 //! | [`remote_snapshots`] | the logs and checkpoints of such Regions, for the node that makes backups |
@@ -29,7 +29,6 @@ pub mod known_scripts;
 pub mod link;
 pub mod members;
 pub mod memory_guard;
-pub mod overrides;
 pub mod pubsub;
 pub mod registry;
 pub mod remote_snapshots;

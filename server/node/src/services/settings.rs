@@ -1,7 +1,8 @@
 //! How the settings of the cluster reach all nodes, and how nodes find out that they differ.
 //!
-//! **A change** is an entry of the log, so a node that restarts, lags or joins gets it with the data. Each node then adopts it as its
-//! configuration ([`follow`]). The change is acknowledged when every node has done so, or has been silent for `TIMEOUT`.
+//! **A change** in a cluster ([`set`]) is an entry of the log, so a node that restarts, lags or joins gets it with the data. Each node then
+//! adopts it as its configuration ([`follow`]). The change is acknowledged when every node has done so, or has been silent for `TIMEOUT`.
+//! An older version stores every setting alike, but adopts only those that it knows as cluster-wide. The comparison shows that.
 //!
 //! **A comparison** is made by each node: it asks the others for their values ([`compare`]). Only the last round counts, so a node that is
 //! silent, behind or of an older version shows no difference. A node with new values says so when it asks, and the others ask in return. So
@@ -13,26 +14,36 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::config::directives::{self, Directive};
-use base::config::key_events;
 use base::config::kind::Choice;
+use base::config::{Change, Conflict, backup, key_events, search, series, sharding};
 use bytes::Buf;
+use commands::error::{CommandError, CommandResult};
 use keyspace::dataset::EvictionPolicy;
 use os::beat;
 use parking_lot::Mutex;
 use state_machine::framing;
 use storage::ids::StoreId;
 use storage::level::{
-    IMPORT_MODE, LRM_POLICIES, MAXDISK, PAGED_TYPES, READS_WITHOUT_LEASES, REDIS_8, SEARCH_PAGES,
-    SETTINGS,
+    ALL_SETTINGS, IMPORT_MODE, LRM_POLICIES, Level, MAXDISK, PAGED_TYPES, READS_WITHOUT_LEASES,
+    REDIS_8, SEARCH_PAGES, SETTINGS,
 };
 use storage::proto::command::{Request, SettingChange, StoreSettings};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::{Shared, overrides};
-use crate::region::failure::Failure;
+use super::{Shared, feeds};
+use crate::region::failure::{self, Failure};
 use crate::rpc::marks::GET_SETTINGS;
 use crate::rpc::{self, Fallback, NoAnswer, Rpc};
+
+/// The directive on which all nodes must agree, because it decides whether data is kept.
+pub(super) const POLICY: &str = "maxmemory-policy";
+
+/// The operator's consent to evict data that was stored without eviction.
+const CONSENT: &str = "evict-stored-data";
+
+/// The longest value in the log, because every checkpoint and every Region carries all settings. A longer one is refused.
+const MAX_VALUE_BYTES: usize = 64 << 10;
 
 /// A node that takes longer to adopt the settings and answer is left out.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -57,11 +68,11 @@ const CHANGED: &[u8] = b"changed";
 pub struct SettingsComparison {
     /// The version that is in force here.
     adopted: watch::Sender<u64>,
+    /// Keeps an older version from being adopted after a newer one.
+    adopting: Mutex<()>,
     last: Mutex<ComparisonRound>,
     /// Another node has new values since the last round began.
     is_outdated: AtomicBool,
-    /// Lets this node make one change of its overrides at a time.
-    pub(super) overriding: tokio::sync::Mutex<()>,
 }
 
 /// The other nodes that have answered for one version of the settings.
@@ -89,48 +100,111 @@ impl SettingsComparison {
     }
 
     /// Waits until `version` is in force here, for [`TIMEOUT`] at most.
-    pub(super) async fn until_adopted(&self, version: u64) {
+    async fn until_adopted(&self, version: u64) {
         let mut adopted = self.adopted.subscribe();
         let _ = timeout(TIMEOUT, adopted.wait_for(|adopted| *adopted >= version)).await;
     }
 }
 
+/// Which nodes a change of cluster-wide directives is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    /// All nodes of a cluster. A single node changes as Redis does, until it restarts.
+    Usual,
+    /// All nodes, and durably even on a single node.
+    Cluster,
+    /// Only this node, until it restarts. That needs no quorum.
+    Node,
+}
+
+/// Makes a change on the nodes that `reach` names. A directive that describes one machine changes only here. If the log does not take
+/// the change, nothing changes here either.
+pub async fn set(shared: &Shared, change: &Change, reach: Reach) -> CommandResult {
+    let (root, config) = (shared.regions.root(), &shared.store.config);
+    // A node with a secret may be the first of several.
+    let is_cluster = config.load().has_cluster_secret() || root.members().list.len() > 1;
+    let is_shared = |row: &Directive| {
+        let is_set = root.settings().get(row.name).is_some();
+        row.is_cluster_wide() && (is_cluster || is_set || reach == Reach::Cluster)
+    };
+    let (mut logged, mut local) = (Vec::new(), Vec::new());
+    for (row, given) in &change.values {
+        let (name, value) = (row.name, row.kind.get(&change.after));
+        let refusal = match (is_shared(row), reach) {
+            (true, Reach::Node) if must_agree(row) => {
+                "must be the same on all nodes: send CONFIG SET without LOCAL"
+            }
+            (true, Reach::Usual | Reach::Cluster) if row.is_stored() => {
+                if value.len() <= MAX_VALUE_BYTES {
+                    logged.push((name, Some(value)));
+                    continue;
+                }
+                "is too long for a setting of the cluster"
+            }
+            _ => {
+                local.push((*row, given.clone()));
+                continue;
+            }
+        };
+        return Err(CommandError::reply(format!("ERR {name} {refusal}")));
+    }
+    if !logged.is_empty() {
+        log(shared, logged).await.map_err(|failure| {
+            let error = failure::text(&failure);
+            CommandError::reply(match change.values.iter().any(|(row, _)| must_agree(row)) {
+                true => error,
+                false => format!(
+                    "{}. CONFIG SET LOCAL changes only this node, and needs no other",
+                    error.trim_end_matches('.')
+                ),
+            })
+        })?;
+    }
+    if !local.is_empty() {
+        let applied = config.apply(&local);
+        applied.map_err(|error| CommandError::reply(error.to_string()))?;
+        // A setting of the cluster may have needed one of these values.
+        adopt(shared);
+    }
+    // The new settings may ask for more key events.
+    feeds::prepare(shared, None).await;
+    Ok(())
+}
+
+/// Whether one node's own value could delete data, or give away access or backups.
+fn must_agree(row: &Directive) -> bool {
+    row.name == POLICY || row.is_of_users() || backup::LOCATION.contains(&row.name)
+}
+
+/// Lets each node use its own values of these directives again.
+pub async fn unset(shared: &Shared, rows: &[&Directive]) -> Result<(), Failure> {
+    log(shared, rows.iter().map(|row| (row.name, None)).collect()).await
+}
+
 /// Changes the settings of the cluster, atomically.
-pub async fn change(shared: &Shared, mut changes: Vec<SettingChange>) -> Result<(), Failure> {
-    shared
-        .regions
-        .require(SETTINGS, "settings of the cluster")
-        .await?;
-    let is_newer = |it: &SettingChange| key_events::needs_redis_8(&it.name, it.value());
-    if changes.iter().any(is_newer) {
-        shared
-            .regions
-            .require(REDIS_8, "these keyspace events")
-            .await?;
+async fn log(shared: &Shared, mut values: Vec<(&str, Option<String>)>) -> Result<(), Failure> {
+    let (regions, root) = (&shared.regions, shared.regions.root());
+    for (name, value) in &values {
+        let level = level_of(name, value.as_deref().unwrap_or_default());
+        regions.require(level, "these settings").await?;
     }
-    if changes.iter().any(|it| {
-        it.name == "maxmemory-policy"
-            && EvictionPolicy::parse(it.value()).is_ok_and(EvictionPolicy::is_lrm)
-    }) {
-        shared.regions.require(LRM_POLICIES, "this policy").await?;
+    // Also makes sure that a node without a quorum appends nothing, and so can say that nothing has changed.
+    regions.catch_up_in(root).await?;
+    let settings = root.settings();
+    // A consent is about the data of its time.
+    if values.contains(&(POLICY, Some("noeviction".to_owned())))
+        && values.iter().all(|(name, _)| *name != CONSENT)
+        && settings.get(CONSENT).is_some_and(|it| it.value == "yes")
+    {
+        values.push((CONSENT, None));
     }
-    let of_search = base::config::search::ROWS
-        .iter()
-        .map(|row| (row.name, SEARCH_PAGES));
-    let of_series = base::config::series::ROWS
-        .iter()
-        .map(|row| (row.name, PAGED_TYPES));
-    for (name, level) in of_search.chain(of_series).chain([
-        ("maxdisk", MAXDISK),
-        ("import-mode", IMPORT_MODE),
-        ("read-leases", READS_WITHOUT_LEASES),
-    ]) {
-        if changes.iter().any(|it| it.name == name) {
-            shared.regions.require(level, name).await?;
-        }
+    let mut changes = Vec::new();
+    for (name, value) in values {
+        let removals = settings.overrides(name).map(|(key, _)| (key.clone(), None));
+        let all = removals.chain([(name.to_owned(), value)]);
+        changes.extend(all.map(|(name, value)| SettingChange { name, value }));
     }
-    changes.extend(overrides::ended_by(shared, &changes));
-    let mut reply = shared.regions.log(request(changes)).await?.replies;
+    let mut reply = regions.log(request(changes)).await?.replies;
     let version = reply.try_get_u64().map_err(|_| Failure::Unknown)?;
     let change = question(version, false);
     tokio::join!(
@@ -138,6 +212,22 @@ pub async fn change(shared: &Shared, mut changes: Vec<SettingChange>) -> Result<
         change.until_all_have(&shared.store, Fallback::Log(TIMEOUT))
     );
     Ok(())
+}
+
+/// The level from which a directive may have this value as a setting. Below it, a node that ignores the setting would do harm.
+fn level_of(name: &str, value: &str) -> Level {
+    let is_among = |rows: &[Directive]| rows.iter().any(|row| row.name == name);
+    match name {
+        POLICY if EvictionPolicy::parse(value).is_ok_and(EvictionPolicy::is_lrm) => LRM_POLICIES,
+        "maxdisk" => MAXDISK,
+        "import-mode" => IMPORT_MODE,
+        "read-leases" => READS_WITHOUT_LEASES,
+        _ if key_events::needs_redis_8(name, value) => REDIS_8,
+        _ if backup::LOCATION.contains(&name) => ALL_SETTINGS,
+        _ if is_among(search::ROWS) => SEARCH_PAGES,
+        _ if is_among(series::ROWS) => PAGED_TYPES,
+        _ => sharding::level_of(name).unwrap_or(SETTINGS),
+    }
 }
 
 /// Builds the request that logs these changes.
@@ -151,11 +241,14 @@ pub(super) fn request(changes: Vec<SettingChange>) -> Request {
 
 /// Applies the settings that are stored in this node's data. Returns false while a long script holds the lock.
 pub fn adopt(shared: &Shared) -> bool {
+    let _turn = shared.settings.adopting.lock();
     let settings = shared.regions.root().settings();
     if shared.store.config.adopt(&settings).is_err() {
         return false;
     }
-    shared.settings.adopted.send_replace(settings.version);
+    if shared.settings.adopted() != settings.version {
+        shared.settings.adopted.send_replace(settings.version);
+    }
     shared.regions.root().wake_eviction();
     true
 }
@@ -189,7 +282,10 @@ pub async fn compare(shared: Arc<Shared>) {
         let is_whole = round.answers.len() == shared.store.others().len();
         reported = is_whole.then(|| Arc::clone(&own)).or(reported);
         *comparison.last.lock() = round;
-        overrides::reconcile(&shared).await;
+        let is_unapplied = |(_, it): &(_, Conflict)| matches!(it, Conflict::Unapplied(_));
+        if config.conflicts().iter().any(is_unapplied) {
+            adopt(&shared);
+        }
         let due = async {
             for _ in 0..MOST_POLLS {
                 beat::next(POLL_INTERVAL).await;
@@ -240,24 +336,22 @@ pub async fn answer(shared: &Shared, question: &Request) -> StoreSettings {
         shared.settings.is_outdated.store(true, Ordering::Relaxed);
     }
     shared.settings.until_adopted(version.unwrap_or(0)).await;
-    shared.store.config.cluster_wide()
+    shared.store.config.compared()
 }
 
 /// A directive that does not have the same value everywhere.
 pub struct Difference {
     /// The directive's row.
     pub row: &'static Directive,
-    /// Each value that would be in force without overrides, and the nodes that have it.
-    pub values: BTreeMap<String, Vec<StoreId>>,
+    /// Each value in force, and the nodes that have it. `None` stands for an older version that ignores the cluster's setting.
+    pub values: BTreeMap<Option<String>, Vec<StoreId>>,
     /// The value that is set for the cluster.
     pub of_cluster: Option<String>,
-    /// The node whose value all follow, after CONFIG SET.
-    pub followed: Option<StoreId>,
 }
 
 /// Returns the directives on which the nodes differ from each other, or from the settings of the cluster.
 pub fn differences(shared: &Shared) -> Vec<Difference> {
-    let own = shared.store.config.cluster_wide();
+    let own = shared.store.config.compared();
     let cluster = shared.regions.root().settings();
     if own.version != cluster.version {
         return Vec::new();
@@ -266,22 +360,21 @@ pub fn differences(shared: &Shared) -> Vec<Difference> {
     stores.push((shared.store.id, own));
     stores.sort_unstable_by_key(|(store, _)| *store);
     let difference = |row: &'static Directive| {
-        let mut values = BTreeMap::<String, Vec<StoreId>>::new();
+        let of_cluster = cluster.get(row.name);
+        let of_cluster = of_cluster.map(|set| row.public(&set.value).to_owned());
+        let mut values = BTreeMap::<_, Vec<StoreId>>::new();
         for (store, reported) in &stores {
-            if let Some(value) = reported.values.get(row.name) {
-                values.entry(value.clone()).or_default().push(*store);
+            let value = reported.values.get(row.name).cloned();
+            if value.is_some() || of_cluster.is_some() {
+                values.entry(value).or_default().push(*store);
             }
         }
-        let of_cluster = cluster.values.get(row.name).map(|set| set.value.clone());
-        let is_overridden = of_cluster
-            .as_ref()
-            .is_some_and(|set| !values.contains_key(set));
-        (values.len() > 1 || is_overridden).then_some(Difference {
+        let is_replaced = of_cluster.is_some() && !values.contains_key(&of_cluster);
+        (values.len() > 1 || is_replaced).then_some(Difference {
             row,
             values,
             of_cluster,
-            followed: cluster.override_of(row.name).map(|it| it.store),
         })
     };
-    directives::cluster_wide().filter_map(difference).collect()
+    directives::compared().filter_map(difference).collect()
 }

@@ -1,16 +1,20 @@
 //! CONFIG: reads and changes the configuration.
 
-use base::config::directives;
+use base::config::SetError;
+use base::config::backup::LOCATION;
+use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::glob;
 use commands::spec::Flags;
-use node::services::{AdminCall, AdminCommand, overrides, users};
+use node::services::settings::{self, Reach};
+use node::services::{AdminCall, AdminCommand, users};
 use os::logging::list;
 use resp::Writer;
 
 use super::answer::{self, subcommand_now};
 use super::{ANY_TIME, row};
+use crate::transfer::backup;
 
 const OPERATORS: Flags = ANY_TIME.with(Flags::ADMIN).with(Flags::NOSCRIPT);
 
@@ -19,7 +23,7 @@ pub static COMMANDS: &[AdminCommand] =
     &[
         row("config", -2, |call| subcommand_now(call, config_help)).subcommands(&[
             row("config|get", -3, |call| Box::pin(config_get(call))).flags(OPERATORS),
-            row("config|set", -4, |call| Box::pin(set_with_users(call))).flags(OPERATORS),
+            row("config|set", -4, |call| Box::pin(config_set(call))).flags(OPERATORS),
             row("config|resetstat", 2, |call| {
                 subcommand_now(call, config_resetstat)
             })
@@ -33,7 +37,7 @@ pub static COMMANDS: &[AdminCommand] =
     ];
 
 /// CONFIG GET pattern [pattern ...]
-async fn config_get(call: AdminCall) -> CommandResult<bytes::BytesMut> {
+async fn config_get(call: AdminCall) -> CommandResult<BytesMut> {
     let patterns = &call.args[2..];
     let lower = patterns
         .iter()
@@ -57,59 +61,60 @@ async fn config_get(call: AdminCall) -> CommandResult<bytes::BytesMut> {
     })
 }
 
-/// CONFIG SET. As in Redis, `requirepass` replaces all passwords of the user `default`, which may be replicated.
-async fn set_with_users(call: AdminCall) -> CommandResult<bytes::BytesMut> {
-    let names = call.args.iter().skip(2).step_by(2);
-    let rows =
-        Vec::from_iter(names.filter_map(|name| directives::lookup(str::from_utf8(name).ok()?)));
-    let sets_password = rows.iter().any(|row| row.name == "requirepass");
-    if sets_password {
-        // Without a leader, the password would change on this node alone.
-        users::confirm_caller(&call).await?;
-    }
-    let shared = std::sync::Arc::clone(&call.shared);
-    let reply = overrides::config_set(&shared, &rows, || subcommand_now(call, config_set)).await?;
-    // The new settings may ask for more key events.
-    node::services::feeds::prepare(&shared, None).await;
-    if sets_password {
-        super::acl::follow_requirepass(&shared).await?;
-    }
-    Ok(reply)
+/// CONFIG SET [LOCAL] parameter value [parameter value ...]
+async fn config_set(call: AdminCall) -> CommandResult<BytesMut> {
+    let args = call.slices();
+    let (reach, pairs) = match args[2..].as_rchunks::<2>() {
+        ([], pairs) => (Reach::Usual, pairs),
+        ([word], pairs) if word.eq_ignore_ascii_case(b"local") => (Reach::Node, pairs),
+        _ => return Err(CommandError::arity("config|set")),
+    };
+    let refusal = |error: SetError| CommandError::reply(error.to_string());
+    set(&call, pairs, reach, refusal).await?;
+    answer::ok(&call)
 }
 
-/// CONFIG SET parameter value [parameter value ...]
-fn config_set(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    let (pairs, []) = args.rest().as_chunks::<2>() else {
-        return Err(CommandError::arity("config|set"));
-    };
+/// Changes directives, for every command that does. `refusal` words the error for a wrong name or value.
+pub(super) async fn set(
+    call: &AdminCall,
+    pairs: &[[&[u8]; 2]],
+    reach: Reach,
+    refusal: impl Fn(SetError) -> CommandError,
+) -> CommandResult {
+    let shared = &call.shared;
     // A value that is not UTF-8 is refused by name; an unknown name is echoed as it came.
-    let texts = pairs
-        .iter()
-        .map(|[name, value]| {
-            let name = String::from_utf8_lossy(name).into_owned();
-            match std::str::from_utf8(value) {
-                Ok(value) => Ok((name, value)),
-                Err(_) => Err(CommandError::reply(format!(
-                    "ERR CONFIG SET failed (possibly related to argument '{name}') - argument must be UTF-8 text"
-                ))),
-            }
-        })
-        .collect::<Result<Vec<_>, _>>()?;
-    let pairs = texts
-        .iter()
-        .map(|(name, value)| (name.as_str(), *value))
-        .collect::<Vec<_>>();
-    call.shared
-        .store
-        .config
-        .set(&pairs)
-        .map_err(|error| CommandError::reply(error.to_string()))?;
-    let names = list(texts.iter().map(|(name, _)| name));
-    tracing::info!(
-        "the client with the id {} has changed {names} by CONFIG SET",
-        call.client_id
-    );
-    out.ok();
+    let mut texts = Vec::new();
+    for [name, value] in pairs {
+        let name = String::from_utf8_lossy(name);
+        let Ok(value) = str::from_utf8(value) else {
+            return Err(CommandError::reply(format!(
+                "ERR CONFIG SET failed (possibly related to argument '{name}') - argument must be UTF-8 text"
+            )));
+        };
+        texts.push((name, value));
+    }
+    let pairs = Vec::from_iter(texts.iter().map(|(name, value)| (name.as_ref(), *value)));
+    let change = shared.store.config.prepare(&pairs).map_err(&refusal)?;
+    let names = Vec::from_iter(change.values.iter().map(|(row, _)| row.name));
+    // Only here. A node that kept its old `backup-key-file` because it lacks the new one could write backups without encryption.
+    if let Some(name) = names.iter().copied().find(|name| LOCATION.contains(name)) {
+        backup::check_location(&change.after.backup).map_err(|error| {
+            let reason = format!("{error:#}");
+            refusal(SetError::Refused { name, reason })
+        })?;
+    }
+    let sets_password = names.contains(&"requirepass");
+    if sets_password {
+        // Without a leader, the password would change on this node alone.
+        users::confirm_caller(call).await?;
+    }
+    settings::set(shared, &change, reach).await?;
+    // As in Redis, `requirepass` replaces all passwords of the user `default`.
+    if sets_password {
+        super::acl::follow_requirepass(shared).await?;
+    }
+    let (client, names) = (call.client_id, list(pairs.iter().map(|(name, _)| name)));
+    tracing::info!("the client with the id {client} has changed {names}");
     Ok(())
 }
 
@@ -146,13 +151,13 @@ fn config_help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> Command
             "Return the directives whose names match, and their values.",
         ),
         (
-            "SET <directive> <value> [<directive> <value> ...]",
-            "Change directives until this node restarts, all or none. RAFT.CLUSTER SET changes all nodes durably.",
+            "SET [LOCAL] <directive> <value> [<directive> <value> ...]",
+            "Change directives, all or none. A cluster changes on all nodes, durably. With LOCAL, only this node changes, until it restarts.",
         ),
         ("RESETSTAT", "Set the counters of INFO back to zero."),
         (
             "REWRITE",
-            "Write this node's own values into the file that the server was started with.",
+            "Write the values in force into the file that the server was started with.",
         ),
     ];
     answer::help("CONFIG", LINES, out);

@@ -8,7 +8,8 @@ use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::{Flags, Group};
-use node::services::{AdminCall, AdminCommand, AdminHandler, overrides};
+use node::services::settings::Reach;
+use node::services::{AdminCall, AdminCommand, AdminHandler};
 use resp::{Protocol, Writer};
 
 use super::answer::{self, subcommand_now};
@@ -101,20 +102,9 @@ async fn set(call: AdminCall) -> CommandResult<BytesMut> {
         _ if is_unlimited && limits_rows(row) => UNLIMITED_ROWS.to_string(),
         _ => given,
     };
-    let config = &call.shared.store.config;
-    let change = || {
-        std::future::ready(
-            config
-                .set(&[(row.name, &value)])
-                .map_err(|error| refusal(&name, row, &value, &error)),
-        )
-    };
-    overrides::config_set(&call.shared, &[row], change).await?;
-    tracing::info!(
-        "the client with the id {} has changed {} by FT.CONFIG SET",
-        call.client_id,
-        row.name
-    );
+    let pair = [row.name.as_bytes(), value.as_bytes()];
+    let refusal = |error| refusal(&name, row, &value, &error);
+    super::config::set(&call, &[pair], Reach::Usual, refusal).await?;
     answer::encode(&call, |out| {
         out.simple(if call.args.len() > 4 {
             "EXCESSARGS"

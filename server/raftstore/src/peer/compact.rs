@@ -18,7 +18,11 @@ const UPLOAD_BACKLOG_BYTES: u64 = 2 << 30;
 
 /// Keeps entries in the log until backups have them. At first it keeps all entries. Clones share the state.
 #[derive(Clone, Debug, Default)]
-pub struct LogPin(Arc<PinState>);
+pub struct LogPin {
+    state: Arc<PinState>,
+    /// The node makes no backups. All its pins share this.
+    is_off: Arc<AtomicBool>,
+}
 
 #[derive(Debug, Default)]
 struct PinState {
@@ -27,14 +31,27 @@ struct PinState {
 }
 
 impl LogPin {
+    /// A pin for another log of the same node.
+    pub fn sibling(&self) -> Self {
+        Self {
+            state: Arc::default(),
+            is_off: Arc::clone(&self.is_off),
+        }
+    }
+
+    /// Reports whether the node makes backups. While it does not, neither this pin nor its siblings keep anything.
+    pub fn set_backups_on(&self, is_on: bool) {
+        self.is_off.store(!is_on, Ordering::Relaxed);
+    }
+
     /// Releases the entries before `index`.
     pub fn keep_from(&self, index: LogIndex) {
-        self.0.first_kept.store(index.get(), Ordering::Relaxed);
+        self.state.first_kept.store(index.get(), Ordering::Relaxed);
     }
 
     /// Reports whether uploads of the log fail. While they do, only the retention decides how much is kept.
     pub fn set_uploads_fail(&self, fail: bool) {
-        self.0.uploads_fail.store(fail, Ordering::Relaxed);
+        self.state.uploads_fail.store(fail, Ordering::Relaxed);
     }
 }
 
@@ -68,7 +85,9 @@ impl Peer {
     /// The index up to which backups do not need the log, or may not keep it. Updates this Region's share of the node's backlog.
     fn backed_up(&self) -> LogIndex {
         let (storage, everything) = (self.storage(), LogIndex(u64::MAX));
-        let Some(LogPin(pin)) = &self.log_pin else {
+        let is_on = |pin: &&LogPin| !pin.is_off.load(Ordering::Relaxed);
+        let Some(LogPin { state: pin, .. }) = self.log_pin.as_ref().filter(is_on) else {
+            storage.backup_backlog().set(0);
             return everything;
         };
         let saved = LogIndex(pin.first_kept.load(Ordering::Relaxed).saturating_sub(1));

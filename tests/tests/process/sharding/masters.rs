@@ -250,7 +250,7 @@ fn an_isolated_node_redirects_its_clients_to_the_others() {
     let cluster = three_masters(&[]);
     hand_over(&cluster, 1);
     let (client, ports) = (&mut cluster.nodes[0].client(), cluster.ports());
-    assert_eq!(say(client, "CONFIG SET election-hold-ms 100"), "OK");
+    assert_eq!(say(client, "CONFIG SET LOCAL election-hold-ms 100"), "OK");
     // One after the other, so that the link to the Root's leader outlasts the other one.
     cluster.nodes[2].pause();
     until("it misses one", || {

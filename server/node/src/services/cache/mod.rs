@@ -175,7 +175,7 @@ impl CacheState {
         let Some(vote) = Vote::count(shared) else {
             return false;
         };
-        let is_disputed = vote.disputes(shared);
+        let is_disputed = vote.disputes();
         let Some((cache, is_kept)) = shared.regions.root().set_cache_role(leads, is_disputed)
         else {
             return vote.is_declared || is_disputed == Some(false);
@@ -284,9 +284,8 @@ pub fn why_held_back(settings: &Settings) -> (String, String) {
             "The data exceeds {limit}, but {policy} evicts nothing, because the cluster is a store. {consequence}."
         ),
         format!(
-            "To cut the data down and make it a cache, send RAFT.CLUSTER SET {limit} maxmemory-policy {policy} \
-             evict-stored-data yes. To keep all of it, send RAFT.CLUSTER SET maxmemory-policy noeviction. While a node runs an older \
-             version, send CONFIG SET to every node instead."
+            "To cut the data down and make it a cache, send CONFIG SET {limit} maxmemory-policy {policy} \
+             evict-stored-data yes. To keep all of it, send CONFIG SET maxmemory-policy noeviction."
         ),
     )
 }

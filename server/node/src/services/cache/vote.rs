@@ -2,15 +2,17 @@
 //!
 //! The cluster's `maxmemory-policy` decides, if it is set. Otherwise each voter votes with its own policy, so that one mistyped file
 //! decides nothing. The leader writes the result into the log ([`CACHE_SETTING`]), where it outlasts elections, snapshots and restores.
+//!
+//! A leader that does not evict stores data beyond the limit, which the next leader must not cut down. So it ends the cache, whatever the
+//! votes are.
 
 use base::config::kind::Choice;
 use keyspace::dataset::{CACHE_SETTING, EvictionPolicy};
-use storage::ids::StoreId;
 use storage::proto::command::SettingChange;
 
 use crate::services::Shared;
+use crate::services::settings::POLICY;
 
-const POLICY: &str = "maxmemory-policy";
 const MAXDISK: &str = "maxdisk";
 
 /// The votes, as this node knows them.
@@ -19,8 +21,8 @@ pub(super) struct Vote {
     pub(super) is_declared: bool,
     /// The policy in force on this node evicts.
     evicts: bool,
-    /// If that policy is an override: whether all nodes have the limits that its client saw. `None` also while that is not known.
-    override_fits: Option<bool>,
+    /// With this node as the Root's leader, the leader of some Region may not evict.
+    may_store: bool,
     /// `None` while a majority is silent.
     outcome: Option<VoteResult>,
     /// This node has `maxdisk`, and no majority is known to have it. The data may fit here, but the next leader would cut it down.
@@ -64,23 +66,21 @@ impl Vote {
         if shared.settings.adopted() != settings.version {
             return None;
         }
-        let of_cluster = settings.values.get(POLICY).map(|set| evicts(&set.value));
+        let of_cluster = settings.get(POLICY).map(|set| evicts(&set.value));
         let evicts = shared.store.config.load().maxmemory_policy.evicts();
-        let followed = settings.override_of(POLICY).map(|it| it.store);
-        let override_fits = followed.and_then(|it| have_limits_of(shared, it, settings.version));
-        let own = match followed.is_some() {
-            true => self::evicts(&shared.store.config.base_value(POLICY)?),
-            false => evicts,
-        };
         let outcome = match of_cluster {
-            // Sharded Regions evict only if the log says so.
-            _ if evicts && override_fits == Some(true) && shared.regions.is_sharded() => {
-                Some(VoteResult::Cache)
-            }
             Some(true) => Some(VoteResult::Cache),
             Some(false) => Some(VoteResult::Store),
-            None => of_voters(shared, settings.version, POLICY, self::evicts, own),
+            None => of_voters(shared, settings.version, POLICY, self::evicts, evicts),
         };
+        // Every node of a sharded cluster leads Regions.
+        let another_stores = || {
+            let answers = shared.settings.round(settings.version).answers;
+            let mut policies = answers.iter().filter_map(|(_, it)| it.values.get(POLICY));
+            policies.any(|policy| !self::evicts(policy))
+        };
+        let may_store =
+            !evicts || (of_cluster.is_none() && shared.regions.is_sharded() && another_stores());
         let is_alone_with_maxdisk = shared.store.config.load().maxdisk_bytes > 0
             && of_voters(
                 shared,
@@ -92,7 +92,7 @@ impl Vote {
         Some(Self {
             is_declared: settings.values.contains_key(CACHE_SETTING),
             evicts,
-            override_fits,
+            may_store,
             outcome,
             is_alone_with_maxdisk,
         })
@@ -103,48 +103,23 @@ impl Vote {
         self.is_declared || self.outcome.is_some()
     }
 
-    /// Whether other voters contradict this node's policy; `None` while a majority is silent. A policy from CONFIG SET needs no vote,
-    /// unless it would evict at another limit than that of the node that got it.
-    pub(super) fn disputes(&self, shared: &Shared) -> Option<bool> {
-        let leads = shared.regions.root().leads();
+    /// Whether other voters contradict this node's policy; `None` while a majority is silent.
+    pub(super) fn disputes(&self) -> Option<bool> {
         let is_opposed = matches!(self.outcome?, VoteResult::Store | VoteResult::Split);
-        let is_commanded =
-            self.override_fits == Some(true) || (leads && shared.store.config.is_set_here(POLICY));
-        Some(self.evicts && is_opposed && !is_commanded)
+        Some(self.evicts && is_opposed)
     }
 
-    /// Returns the change that the leader must log. Before a store becomes a cache, the caller checks that none of its data is lost. A
-    /// cache becomes a store only under a leader whose own policy does not evict.
+    /// Returns the change that the leader must log. Before a store becomes a cache, the caller checks that none of its data is lost.
     pub(super) fn declaration(&self) -> Option<SettingChange> {
-        let value = match self.outcome? {
-            VoteResult::Cache if !self.is_declared && !self.is_alone_with_maxdisk => {
-                Some(String::new())
-            }
-            VoteResult::Store
-                if self.is_declared && (!self.evicts || self.override_fits == Some(false)) =>
-            {
-                None
-            }
+        let is_wanted = self.outcome == Some(VoteResult::Cache) && !self.is_alone_with_maxdisk;
+        let value = match (self.is_declared, self.may_store) {
+            (true, true) => None,
+            (false, false) if is_wanted => Some(String::new()),
             _ => return None,
         };
         let name = CACHE_SETTING.to_owned();
         Some(SettingChange { name, value })
     }
-}
-
-/// Whether no node differs from `store` in its limits. `None` until that node has answered.
-fn have_limits_of(shared: &Shared, store: StoreId, version: u64) -> Option<bool> {
-    let (answers, config) = (shared.settings.round(version).answers, &shared.store.config);
-    let is_same = |name: &str| {
-        let own = config.base_value(name);
-        answers
-            .iter()
-            .all(|(_, it)| it.values.get(name) == own.as_ref())
-    };
-    let is_known = answers
-        .iter()
-        .any(|(other, _)| [*other, shared.store.id].contains(&store));
-    is_known.then(|| is_same("maxmemory") && is_same(MAXDISK))
 }
 
 /// Each voter votes for a cache if `is_for_cache` accepts its value of the directive. `own` is this node's vote.

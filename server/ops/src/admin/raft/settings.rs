@@ -1,21 +1,29 @@
 //! RAFT.CLUSTER SET, UNSET and GET: the settings of the cluster. See [`node::services::settings`].
 
-use base::config::{cluster_row, cluster_value, directives, sharding};
+use base::config::SetError;
+use base::config::directives::{self, Directive};
 use bytes::BytesMut;
 use commands::error::{CommandError, CommandResult};
 use commands::glob;
-use node::services::{AdminCall, settings};
-use storage::proto::command::SettingChange;
+use node::services::AdminCall;
+use node::services::settings::{self, Reach};
+use os::logging::list;
 
 use crate::admin::answer::{self, encode};
+use crate::admin::config;
 
 /// RAFT.CLUSTER SET directive value [directive value ...]
 pub(super) async fn set(call: &AdminCall, args: &[&[u8]]) -> CommandResult<BytesMut> {
     let (pairs @ [_, ..], []) = args.as_chunks::<2>() else {
         return Err(CommandError::arity("raft.cluster|set"));
     };
-    let changes = pairs.iter().map(|[name, value]| checked(name, Some(value)));
-    change(call, changes.collect::<CommandResult<_>>()?).await
+    rows(pairs.iter().map(|[name, _]| *name))?;
+    let refusal = |error| match error {
+        SetError::Refused { name, reason } => CommandError::reply(format!("ERR {name}: {reason}")),
+        SetError::Unknown(_) => CommandError::reply(error.to_string()),
+    };
+    config::set(call, pairs, Reach::Cluster, refusal).await?;
+    answer::ok(call)
 }
 
 /// RAFT.CLUSTER UNSET directive [directive ...]
@@ -23,8 +31,17 @@ pub(super) async fn unset(call: &AdminCall, names: &[&[u8]]) -> CommandResult<By
     if names.is_empty() {
         return Err(CommandError::arity("raft.cluster|unset"));
     }
-    let changes = names.iter().map(|name| checked(name, None));
-    change(call, changes.collect::<CommandResult<_>>()?).await
+    let rows = rows(names.iter().copied())?;
+    if let Some(row) = rows.iter().find(|row| row.is_of_users()) {
+        return Err(CommandError::reply(format!(
+            "ERR {0} belongs to the user default: change it with CONFIG SET {0}",
+            row.name
+        )));
+    }
+    settings::unset(&call.shared, &rows).await?;
+    let (client, names) = (call.client_id, list(rows.iter().map(|row| row.name)));
+    tracing::info!("the client with the id {client} has unset {names}");
+    answer::ok(call)
 }
 
 /// RAFT.CLUSTER GET [pattern ...]
@@ -38,53 +55,36 @@ pub(super) async fn get(call: &AdminCall, patterns: &[&[u8]]) -> CommandResult<B
     };
     encode(call, |out| {
         out.map_of(|fields| {
-            for row in directives::cluster_wide() {
-                if let Some(set) = settings.values.get(row.name)
+            for row in directives::stored() {
+                if let Some(set) = settings.get(row.name)
                     && (is_asked(&row.name) || row.aliases.iter().any(is_asked))
                 {
-                    fields.text(row.name, &set.value);
+                    fields.text(row.name, row.public(&set.value));
                 }
             }
         });
     })
 }
 
-fn checked(name: &[u8], value: Option<&[u8]>) -> CommandResult<SettingChange> {
-    let refusal = |reason| CommandError::reply(format!("ERR {reason}"));
-    let row = cluster_row(&String::from_utf8_lossy(name)).map_err(refusal)?;
-    let value = value.map(|value| cluster_value(row, &String::from_utf8_lossy(value)));
-    Ok(SettingChange {
-        name: row.name.to_owned(),
-        value: value.transpose().map_err(refusal)?,
-    })
-}
-
-async fn change(call: &AdminCall, changes: Vec<SettingChange>) -> CommandResult<BytesMut> {
-    let mut names = Vec::new();
-    for SettingChange { name, .. } in &changes {
-        if names.contains(name) {
-            return Err(CommandError::reply(format!("ERR {name} is given twice")));
-        }
-        names.push(name.clone());
+/// The rows of these names. Fails unless they are cluster-wide, and all different.
+fn rows<'a>(names: impl Iterator<Item = &'a [u8]>) -> CommandResult<Vec<&'static Directive>> {
+    let mut rows: Vec<&Directive> = Vec::new();
+    for name in names.map(String::from_utf8_lossy) {
+        let reason = match directives::with_inert().find(|row| row.is_named(&name)) {
+            Some(row) if rows.iter().any(|it| it.name == row.name) => {
+                format!("{} is given twice", row.name)
+            }
+            Some(row) if row.is_cluster_wide() => {
+                rows.push(row);
+                continue;
+            }
+            Some(row) if row.is_mutable() => {
+                format!("{name} describes one machine: send CONFIG SET to each node")
+            }
+            Some(_) => format!("{name} is not cluster-wide: set it in the file of each node"),
+            None => format!("no directive is named '{name}'"),
+        };
+        return Err(CommandError::reply(format!("ERR {reason}")));
     }
-    let mut after = base::config::Settings::clone(&call.shared.store.config.load());
-    for change in &changes {
-        if let Some((row, value)) = directives::lookup(&change.name).zip(change.value.as_ref()) {
-            let is_valid = row
-                .kind
-                .set_at_run_time(&mut after, value)
-                .and_then(|()| after.check_memory_only());
-            is_valid.map_err(|reason| CommandError::reply(format!("ERR {reason}")))?;
-        }
-    }
-    if let Some(level) = names.iter().filter_map(|it| sharding::level_of(it)).max() {
-        call.shared
-            .regions
-            .require(level, "the directives of sharding")
-            .await?;
-    }
-    settings::change(&call.shared, changes).await?;
-    let (client, names) = (call.client_id, names.join(", "));
-    tracing::info!("client {client} has changed settings of the cluster: {names}");
-    answer::ok(call)
+    Ok(rows)
 }

@@ -21,10 +21,10 @@ use super::layout::RegionLayout;
 use super::moment::{self, BackupMoment};
 use super::pace::BackupPace;
 use super::remote_snapshot::CheckpointSource;
-use super::repository::{Damaged, Unavailable};
+use super::repository::{Damaged, Repository, Unavailable};
 use super::series::{self, BackupId, Series};
 use super::survey::{self, Surveys};
-use super::{claim, count_keys, describe, goes_on, lineage, of_region, open, time};
+use super::{claim, count_keys, describe, goes_on, lineage, of_region, time};
 use crate::cluster::identity;
 
 /// A reader has one part of each layer in memory.
@@ -97,10 +97,10 @@ pub(super) fn make(shared: &Shared) -> anyhow::Result<u64> {
 }
 
 fn make_and_prune(shared: &Shared) -> anyhow::Result<u64> {
-    let repository = open(shared)?.with_long_retries();
+    let (repository, name) = own_series(shared)?;
     let series = Series {
-        repository: &repository,
-        name: own_series(shared)?,
+        repository: &repository.with_long_retries(),
+        name,
     };
     let id = running::marked(shared, &series, || add_backup(shared, &series))?;
     let mut state = shared.backups.state.lock();
@@ -306,14 +306,20 @@ fn write(
     })
 }
 
-/// The name of the series that this cluster writes. Blocks until the shipper knows it.
-pub(super) fn own_series(shared: &Shared) -> anyhow::Result<String> {
+/// The location and the name of the series that this cluster writes. Blocks until the shipper knows them.
+pub(super) fn own_series(shared: &Shared) -> anyhow::Result<(Repository, String)> {
     const NO_SERIES: &str = "the leader has not saved this log yet: see INFO persistence there";
-    wait_for(shared, 1, |state, waited| match &state.log_error {
-        Some(error) => (waited >= SERIES_LIMITS.0).then(|| Err(anyhow!("{error}"))),
-        None if state.saved_ms > 0 => Some(Ok(state.series.clone())),
-        None => (waited >= SERIES_LIMITS.1).then(|| Err(anyhow!(NO_SERIES))),
-    })
+    let (location, name) = wait_for(shared, 1, |state, waited| {
+        let is_current = (state.location).has_location_of(&shared.store.config.load().backup);
+        match &state.log_error {
+            Some(error) => (waited >= SERIES_LIMITS.0).then(|| Err(anyhow!("{error}"))),
+            None if is_current && state.saved_ms > 0 => {
+                Some(Ok((state.location.clone(), state.series.clone())))
+            }
+            None => (waited >= SERIES_LIMITS.1).then(|| Err(anyhow!(NO_SERIES))),
+        }
+    })?;
+    Ok((Repository::open(&location.url, &location)?, name))
 }
 
 /// Blocks until `series` has every write that was acknowledged until `unix_ms`, a past time.

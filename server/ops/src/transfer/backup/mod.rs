@@ -28,6 +28,7 @@
 //! | `lineage`, `survey` | which series are this cluster's; what the others and the gaps mean for an operator |
 //! | `claim` | keeps a copy of the cluster out of its series |
 //! | `earlier` | whether an empty node's cluster has backups already |
+//! | `threads` | starts and replaces the threads, as the settings ask |
 //! | `shipper`, `place` | the thread that saves the log; the end of a series, and how a node's log continues it |
 //! | `log`, `layout`, `cutter` | a Region's entries; which Regions there are; one moment of all of them |
 //! | `remote_snapshot` | the checkpoint of a Region that this node lacks |
@@ -53,14 +54,15 @@ mod series;
 mod shipper;
 mod survey;
 mod task;
+mod threads;
 mod time;
 
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, ensure};
-use crossbeam_channel::{Receiver, Sender, bounded};
+use anyhow::{anyhow, ensure};
+use crossbeam_channel::Receiver;
 use node::region::failure;
 use node::services::Shared;
 use storage::ids::{FIRST_REGION, RegionId};
@@ -70,58 +72,10 @@ use log::RegionLog;
 use repository::Repository;
 use series::Series;
 pub use task::BackupTask;
+pub use threads::{BackupThreads, check_location, start};
 
 /// How often the threads check for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// How long a stopping node waits until the end of its log is saved.
-const FINISH_LIMIT: Duration = Duration::from_secs(5);
-
-/// The threads of a node with `backup-url`.
-pub struct BackupThreads {
-    /// Dropping it stops the threads.
-    stop: Sender<()>,
-    log_saved: Receiver<()>,
-}
-
-/// Starts the threads. Wrong settings are an error; storage that does not answer is tried again.
-///
-/// `is_vacant`: this node is an initial member, and has never taken part in a cluster. `has_moved`: all addresses of the cluster have
-/// changed, so it may be a copy.
-pub fn start(
-    shared: &Arc<Shared>,
-    is_vacant: bool,
-    has_moved: bool,
-) -> anyhow::Result<BackupThreads> {
-    open(shared).context("backup-url")?;
-    lineage::recall(shared);
-    if has_moved {
-        lineage::dispute_all(shared);
-    }
-    let ((stop, stopped), (saved, log_saved)) = (bounded(0), bounded(1));
-    let (own, own_stopped) = (Arc::clone(shared), stopped.clone());
-    thread::Builder::new()
-        .name("backup".into())
-        .spawn(move || maker::run(&own, &own_stopped))?;
-    let own = Arc::clone(shared);
-    thread::Builder::new()
-        .name("backup-log".into())
-        .spawn(move || {
-            shipper::run(&own, is_vacant, &stopped);
-            saved.send(())
-        })?;
-    Ok(BackupThreads { stop, log_saved })
-}
-
-impl BackupThreads {
-    /// Saves the end of the log. A backup under way is given up.
-    pub fn finish(self) {
-        drop(self.stop);
-        if self.log_saved.recv_timeout(FINISH_LIMIT).is_err() {
-            tracing::warn!("backup: the end of the log is not saved yet");
-        }
-    }
-}
 
 /// Makes a backup on this node, leader or not. Returns its time.
 pub async fn make_now(shared: &Arc<Shared>) -> anyhow::Result<String> {
@@ -131,7 +85,8 @@ pub async fn make_now(shared: &Arc<Shared>) -> anyhow::Result<String> {
 /// Lets this cluster delete its disputed series when they expire. Returns how many of them exist.
 pub async fn adopt(shared: &Arc<Shared>) -> anyhow::Result<usize> {
     on_own_thread(shared, |shared| {
-        let (repository, name) = (&open(shared)?, maker::own_series(shared)?);
+        let (repository, name) = maker::own_series(shared)?;
+        let repository = &repository;
         let current = Series { repository, name };
         survey::check(shared, &current)?;
         ensure_unused(shared, &Series::all(repository)?)?;
@@ -172,7 +127,7 @@ async fn on_own_thread<T: Send + 'static>(
 ) -> anyhow::Result<T> {
     ensure!(
         shared.store.config.load().backup.is_on(),
-        "backups are off: start the nodes with backup-url"
+        "backups are off: set backup-url"
     );
     // Waits for an election, as any command does.
     let caught_up = shared.regions.catch_up().await;
@@ -185,8 +140,9 @@ async fn on_own_thread<T: Send + 'static>(
 }
 
 fn open(shared: &Shared) -> anyhow::Result<Repository> {
-    let settings = &shared.store.config.snapshot().backup;
-    Repository::open(&settings.url, settings)
+    let location = shared.backups.state.lock().location.clone();
+    ensure!(location.is_on(), "backups are off: set backup-url");
+    Repository::open(&location.url, &location)
 }
 
 fn count_keys(shared: &Shared) -> anyhow::Result<u64> {

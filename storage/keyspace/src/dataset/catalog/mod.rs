@@ -15,6 +15,7 @@ pub(super) mod vocabulary;
 
 use std::sync::Arc;
 
+use storage::level::ALL_SETTINGS;
 use storage::proto::store::{ClusterSettings, Pause};
 
 use super::Dataset;
@@ -53,13 +54,6 @@ impl StoredCatalog {
         &self.settings
     }
 
-    /// Whether a client was told that no key is evicted. The leader may have chosen victims just before.
-    pub fn forbids_eviction(&self) -> bool {
-        self.settings
-            .override_of("maxmemory-policy")
-            .is_some_and(|it| it.value == "noeviction")
-    }
-
     /// The last pause, as of the last entry executed. It may be over.
     pub fn pause(&self) -> &Pause {
         &self.pause
@@ -84,6 +78,16 @@ impl Dataset {
     #[inline]
     pub fn is_paused(&self) -> bool {
         self.catalog.pause.until_ms > self.now_ms()
+    }
+
+    /// Whether a client was told that no key is evicted. The leader may have chosen victims just before.
+    pub fn forbids_eviction(&self) -> bool {
+        const POLICY: &str = "maxmemory-policy";
+        let policy = match self.level() >= ALL_SETTINGS {
+            true => self.catalog.settings.get(POLICY),
+            false => self.catalog.settings.override_of(POLICY),
+        };
+        policy.is_some_and(|it| it.value == "noeviction")
     }
 
     pub(super) fn set_settings(&mut self, settings: ClusterSettings) {

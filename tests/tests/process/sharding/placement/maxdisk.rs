@@ -28,7 +28,7 @@ fn every_node_of_a_cache_keeps_the_limit() {
 #[test]
 fn a_store_refuses_writes_for_a_follower_that_is_full() {
     let cluster = Placed::start(3, &PATIENT);
-    ok(&cluster.nodes[&3], "CONFIG SET maxdisk 4mb");
+    ok(&cluster.nodes[&3], "CONFIG SET LOCAL maxdisk 4mb");
     let mut client = cluster.client(1);
     let next = write_until_full(&mut client);
     let write_all = |client: &mut _| {
@@ -39,7 +39,7 @@ fn a_store_refuses_writes_for_a_follower_that_is_full() {
         (write_all(&mut client) == 0).then_some(())
     });
     assert!(next > KEYS / 2);
-    ok(&cluster.nodes[&3], "CONFIG SET maxdisk 0");
+    ok(&cluster.nodes[&3], "CONFIG SET LOCAL maxdisk 0");
     until("all Regions accept", || {
         (write_all(&mut client) == 30).then_some(())
     });
@@ -50,7 +50,7 @@ fn a_cache_evicts_for_the_search_indexes_of_a_follower() {
     let cluster = Placed::start(3, &PATIENT);
     ok(&cluster.nodes[&1], &format!("RAFT.CLUSTER SET {CACHE}"));
     shows(&cluster.nodes[&1], "INFO raft", "raft_is_cache:1");
-    ok(&cluster.nodes[&3], "CONFIG SET maxmemory 4mb");
+    ok(&cluster.nodes[&3], "CONFIG SET LOCAL maxmemory 4mb");
     ok(&cluster.nodes[&1], &format!("FT.CREATE {WORDS}"));
     let (mut client, mut small) = (cluster.client(1), cluster.client(3));
     for key in 0..300 {

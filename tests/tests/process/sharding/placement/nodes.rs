@@ -105,7 +105,10 @@ fn a_region_without_a_majority_does_not_block_the_other_regions() {
     cluster.restart(survivor);
     let client = &mut cluster.client(survivor);
     // A description that waited for the election would outlast the test's timeout.
-    assert_eq!(say(client, "CONFIG SET election-hold-ms 600000"), "OK");
+    assert_eq!(
+        say(client, "CONFIG SET LOCAL election-hold-ms 600000"),
+        "OK"
+    );
     let mut serves_in_part = || {
         let info = say(client, "CLUSTER INFO");
         let is_partial = info.starts_with("cluster_state:ok") && !info.contains("slots_fail:0");
@@ -259,7 +262,10 @@ fn a_cache_fits_its_smallest_node_and_keeps_keys_in_all_regions() {
         cluster.client(1),
     );
     assert_eq!(
-        say(&mut small, &format!("CONFIG SET maxmemory {SMALL_BYTES}")),
+        say(
+            &mut small,
+            &format!("CONFIG SET LOCAL maxmemory {SMALL_BYTES}")
+        ),
         "OK"
     );
     let (tags, value) = (

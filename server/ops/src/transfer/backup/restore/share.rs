@@ -17,7 +17,7 @@ pub(super) struct RestoreShare {
 impl RestoreShare {
     /// `None` if the cluster of the restored Root keeps every Region on every node, at least at first.
     pub(super) fn of(root: &Dataset, settings: &Settings) -> Option<Self> {
-        let of_cluster = root.catalog().settings().values.get("shard-replicas");
+        let of_cluster = root.catalog().settings().get("shard-replicas");
         let of_cluster = of_cluster.and_then(|it| it.value.parse().ok());
         let replicas = of_cluster.unwrap_or(settings.shard_replicas);
         let mut initial_members: Vec<_> = settings

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use anyhow::ensure;
 use base::config::Settings;
+use base::config::backup::LOCATION;
 use base::process::folders;
 use node::services::registry::Registry;
 use prost::Message;
 use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, Slot};
 use storage::peer_storage::bootstrap::FIRST_TERM;
+use storage::proto::command::SettingChange;
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{ChangeSet, Decision};
 use storage::shard::Slots;
@@ -139,13 +141,28 @@ fn take_committed_slots(data: &Offline, all: &[(RegionId, Offline)]) -> anyhow::
     data.apply_shard_command(release, at_ms).map(drop)
 }
 
-/// A restored cluster that went on with REPLICAOF would replace what was restored. It has other members, and no paused clients.
+/// A restored cluster that went on with REPLICAOF would replace what was restored. It has other members, and no paused clients. It
+/// may be a copy for a test, so it makes backups only where its own operator says.
 fn leave_cluster(data: &Offline, goal: &Goal, share: Option<&RestoreShare>) {
     let (index, mut dataset) = (data.index().next(), data.machine.change());
     let mut txn = dataset.begin(index, FIRST_TERM, 0, 0);
     txn.clear_staging();
     txn.set_primary(None);
     txn.forget_stores();
+    let settings = txn.dataset().catalog().settings();
+    let stored = LOCATION.iter().filter(|name| settings.get(name).is_some());
+    let removals = Vec::from_iter(stored.map(|name| SettingChange {
+        name: (*name).to_owned(),
+        value: None,
+    }));
+    if !removals.is_empty() {
+        if txn.dataset().shard().is_root() {
+            tracing::warn!(
+                "the restored cluster does not take over where its original made backups: set backup-url, unless the configuration has it"
+            );
+        }
+        txn.change_settings(&removals);
+    }
     if let Some(share) = share.filter(|_| txn.dataset().shard().is_root()) {
         txn.place(share.replicas, |nth| share.initial_members(nth));
         // Initial members that assign the Regions differently must not find each other.

@@ -1,7 +1,7 @@
 //! What a copy may lack of the source's search.
 
 use base::config::search::{ROWS, UNLIMITED_ROWS, options};
-use base::config::{Settings, cluster_value};
+use base::config::{Settings, cluster_value, directives};
 use resp::Frame;
 
 use super::definition::entry;
@@ -105,7 +105,7 @@ pub(super) fn other_settings(ask: Ask<'_>, own: &Settings) -> anyhow::Result<Vec
                 "unknown, because neither CONFIG GET nor FT.CONFIG GET tells them".to_owned(),
             ]);
         };
-        for (name, row) in options().filter(|(_, row)| row.is_cluster_wide()) {
+        for (name, row) in options().filter(|(_, row)| directives::lookup(row.name).is_some()) {
             let value = pairs.iter().find_map(|pair| entry(pair, &name)?.as_bytes());
             theirs.extend(value.map(|it| {
                 (
