@@ -101,9 +101,17 @@ groups:
         annotations:
           summary: "Backups of {{ $labels.instance }} fail or are late."
           description: INFO persistence has the reason in backup_problem.
-      # Everything that LATENCY DOCTOR finds on a node, except slow commands. A full disk has its own alert.
+      # If your certificates are short-lived and renewed automatically, lower the number of days.
+      - alert: TinyKVCertificateExpires
+        expr: (tinykv_tls_certificate_expiry_timestamp_seconds - time()) / 86400 < 30
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires soon, or has expired."
+          description: Replace its file with a renewed certificate. The node needs no restart.
+      # Everything that LATENCY DOCTOR finds on a node, except slow commands. A full disk and certificates have their own alerts.
       - alert: TinyKVNeedsAttention
-        expr: tinykv_findings{subject!="disk"} > 0
+        expr: tinykv_findings{subject!~"disk|certificates"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -3,6 +3,7 @@
 # Pictures of the status page are left in target/suites.
 . "$(dirname "$0")/lib.sh"
 
+need openssl openssl
 need redis-cli redis-tools
 need cc gcc
 need promtool prometheus
@@ -25,11 +26,13 @@ for _ in {1..8}; do
 done
 nodes=()
 mkdir "$WORK/backups"
+# Gives the alert about certificates something to watch.
+quietly openssl req -x509 -newkey ed25519 -nodes -days 365 -subj /CN=node -keyout "$WORK/node.key" -out "$WORK/node.crt"
 for id in 1 2 3; do
     mkdir "$WORK/faults-$id"
     LD_PRELOAD=$WORK/disk.so DISK_FAULTS=$WORK/faults-$id launch "${ports[id - 1]}" "node-$id" --node-id "$id" \
         --metrics-port "${ports[id + 2]}" --latency-monitor-threshold 100 --cluster-secret suites \
-        --backup-url "$WORK/backups" --backup-log-interval 1 \
+        --backup-url "$WORK/backups" --backup-log-interval 1 --tls-cert-file "$WORK/node.crt" --tls-key-file "$WORK/node.key" \
         --election-timeout-min-ms 1000 --election-timeout-ms 2000 --election-hold-ms 10000 \
         --cluster-peers "1@127.0.0.1:${ports[0]},2@127.0.0.1:${ports[1]},3@127.0.0.1:${ports[2]}"
     nodes+=(--node "$id" "${ports[id - 1]}" "${ports[id + 2]}" "$PID")

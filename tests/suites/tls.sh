@@ -51,6 +51,31 @@ for pipeline in 1 16; do
 done
 echo "redis-cli and redis-benchmark use TLS"
 
+# serves NAME CA [OPTION...]: a node and redis-cli both present NAME.crt, and redis-cli trusts only CA.crt.
+serves() {
+    local name=$1 ca=$2 tls_port
+    shift 2
+    free_port
+    tls_port=$PORT
+    start_server --tls-port "$tls_port" --tls-cert-file "$CERTS/$name.crt" --tls-key-file "$CERTS/$name.key" "$@"
+    [ "$(redis-cli -p "$tls_port" --tls --cacert "$CERTS/$ca.crt" --cert "$CERTS/$name.crt" --key "$CERTS/$name.key" ping)" = PONG ] ||
+        fail "$name.crt is not accepted"
+}
+
+# ecdsa NAME CURVE [OPTION...]: a certificate that is signed with SHA-512, by default with its own key.
+ecdsa() {
+    quietly openssl req -x509 -newkey ec -pkeyopt "ec_paramgen_curve:$2" -sha512 -nodes -days 2 -subj "/CN=$1" \
+        -keyout "$CERTS/$1.key" -out "$CERTS/$1.crt" "${@:3}"
+}
+
+ecdsa root P-256
+ecdsa middle P-384 -CA "$CERTS/root.crt" -CAkey "$CERTS/root.key"
+ecdsa leaf P-521 -CA "$CERTS/middle.crt" -CAkey "$CERTS/middle.key" -addext basicConstraints=CA:FALSE
+cat "$CERTS/root.crt" "$CERTS/middle.crt" >"$CERTS/bundle.crt"
+serves root root --tls-ca-cert-file "$CERTS/root.crt" --tls-protocols TLSv1.2 --tls-ciphers 'DEFAULT:!MEDIUM'
+serves leaf root --tls-ca-cert-file "$CERTS/bundle.crt"
+echo "a self-signed certificate, P-521, ECDSA with SHA-512, and an intermediate in the CA file are accepted"
+
 # Three nodes, with TLS only.
 choose_cluster_ports
 for id in 1 2 3; do

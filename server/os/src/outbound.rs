@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use resp::{Frame, FrameDecoder};
 
-use super::tls::{ChannelBinding, Tls};
+use super::tls::{ChannelBinding, Tls, reason};
 
 /// How often a waiting reader checks whether it was cancelled.
 const TICK: Duration = Duration::from_millis(50);
@@ -80,7 +80,10 @@ impl<'a> Outbound<'a> {
             None => Box::new(socket.try_clone()?),
         };
         // Completes the handshake of TLS.
-        stream.flush()?;
+        stream.flush().map_err(|error| {
+            let text = format!("the TLS handshake failed: {}", reason(&error));
+            io::Error::new(error.kind(), text)
+        })?;
         socket.set_read_timeout(Some(TICK))?;
         let timed_reader = TimeoutReader {
             stream,

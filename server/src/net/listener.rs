@@ -84,12 +84,7 @@ impl Listeners {
             .transpose()?;
         let metrics = bind_all(settings.metrics_port, "--metrics-port", settings)?;
         let http = (!metrics.is_empty())
-            .then(|| {
-                HttpServer::new(
-                    metrics,
-                    settings.tls.metrics.then(|| Arc::clone(certificates)),
-                )
-            })
+            .then(|| HttpServer::new(metrics, &settings.tls, certificates))
             .transpose()?;
         Ok(Self {
             tcp,

@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
@@ -22,7 +23,15 @@ impl Default for Authority {
 impl Authority {
     /// Creates an authority that is not trusted anywhere yet.
     pub fn new() -> Self {
+        Self::expiring_in(Duration::from_hours(24 * 365))
+    }
+
+    /// Like [`Self::new`], with this lifetime of the authority's own certificate.
+    pub fn expiring_in(lifetime: Duration) -> Self {
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
+        let name = &mut params.distinguished_name;
+        name.push(DnType::CommonName, "authority");
+        params.not_after = (SystemTime::now() + lifetime).into();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().expect("a key");
         let issuer = CertifiedIssuer::self_signed(params, key).expect("an authority");
@@ -55,6 +64,14 @@ impl Authority {
         let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
         let certificate = params.signed_by(&key, &self.issuer);
         (certificate.expect("signed").pem(), key.serialize_pem())
+    }
+
+    /// Writes the authority's own certificate and key as the only files of a node. `openssl req -x509` makes such a certificate.
+    pub fn write_self_signed(&self, dir: &Path) -> Files {
+        let mut files = self.write(dir, "self");
+        std::fs::write(&files.key, self.issuer.key().serialize_pem()).expect("written");
+        files.cert.clone_from(&files.ca);
+        files
     }
 
     /// The configuration of a client that trusts this authority and presents no certificate.

@@ -23,3 +23,14 @@ tests:
           - {labels: '{alertname="TinyKVClusterDown", job="gone"}', value: 1}
           - {labels: '{alertname="TinyKVClusterDown", job="crashing"}', value: 1}
           - {labels: '{alertname="TinyKVNodeDown", job="crashing"}', value: 1}
+  # The clock starts at 0, so these certificates expire in 29 and 31 days.
+  - interval: 1m
+    input_series:
+      - {series: 'tinykv_tls_certificate_expiry_timestamp_seconds{certificate="server"}', values: 2505600x70}
+      - {series: 'tinykv_tls_certificate_expiry_timestamp_seconds{certificate="ca"}', values: 2678400x70}
+      - {series: 'tinykv_findings{subject="certificates"}', values: 1x70}
+    promql_expr_test:
+      - expr: count by (alertname, certificate) (ALERTS{alertstate="firing"})
+        eval_time: 65m
+        exp_samples:
+          - {labels: '{alertname="TinyKVCertificateExpires", certificate="server"}', value: 1}

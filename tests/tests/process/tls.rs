@@ -3,6 +3,7 @@
 use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use resp::Frame;
 use rustix::process::Signal;
@@ -134,6 +135,31 @@ fn renewed_certificates_are_in_force_without_a_restart() {
 }
 
 #[test]
+fn an_expiring_certificate_is_reported_until_it_is_renewed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (port, days) = (free_port(), |count: u64| Duration::from_hours(24 * count));
+    let more = ["--metrics-port", &port.to_string()];
+    let node = TlsServer::start(dir.path(), &Authority::expiring_in(days(29)), &more);
+    let doctor = || node.server.client().text(&["LATENCY", "DOCTOR"]);
+    let days_left = || {
+        let page = exchange(port, "GET /metrics HTTP/1.0\r\n\r\n");
+        let name = r#"tinykv_tls_certificate_expiry_timestamp_seconds{certificate="ca"} "#;
+        let value = page.lines().find_map(|line| line.strip_prefix(name));
+        let seconds = value.expect(&page).parse().expect("a number");
+        let end = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        let left = end.duration_since(SystemTime::now()).expect("still valid");
+        left.as_secs().div_ceil(days(1).as_secs())
+    };
+    assert!(doctor().contains("expires within 29 days"), "{}", doctor());
+    assert_eq!(days_left(), 29);
+    Authority::expiring_in(days(31)).write(&dir.path().join("tls"), "node");
+    until("the new files are in force", || {
+        (days_left() == 31).then_some(())
+    });
+    assert!(!doctor().contains("expires"), "{}", doctor());
+}
+
+#[test]
 fn a_server_does_not_start_with_incomplete_tls_settings() {
     let dir = tempfile::tempdir().expect("a directory");
     let files = Authority::new().write(dir.path(), "node").options();
@@ -178,6 +204,23 @@ fn nodes_join_and_replicate_over_tls() {
     for node in [&first, &second, &third] {
         verdict.check(&mut node.client());
     }
+}
+
+#[test]
+fn one_self_signed_certificate_serves_a_cluster_and_its_replica() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut words = Authority::new().write_self_signed(dir.path()).options();
+    words.extend(["--tls-replication", "yes"].map(str::to_owned));
+    let cluster = Cluster::start(&options(&words));
+    let port = free_port().to_string();
+    let source = [&options(&words)[..], &["--tls-port", &port]].concat();
+    let source = Server::start(&dir.path().join("source"), &source);
+    assert_eq!(source.client().text(&["SET", "key", "value"]), "OK");
+    let mut client = cluster.nodes[0].client();
+    assert_eq!(client.text(&["REPLICAOF", "127.0.0.1", &port]), "OK");
+    until("the key arrives", || {
+        (cluster.nodes[2].client().text(&["GET", "key"]) == "value").then_some(())
+    });
 }
 
 #[test]
@@ -261,35 +304,39 @@ fn a_node_joins_an_encrypted_cluster_and_gets_a_snapshot() {
 }
 
 #[test]
-fn with_metrics_tls_only_health_checks_answer_in_clear_text() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (authority, port) = (Authority::new(), free_port());
-    let more = ["--metrics-port", &port.to_string(), "--metrics-tls", "yes"];
-    let _node = TlsServer::start(dir.path(), &authority, &more);
+fn a_tls_port_turns_on_https_and_metrics_tls_yes_requires_it_of_local_clients() {
     let request =
         |path: &str| format!("GET {path} HTTP/1.1\r\nHost: here\r\nConnection: close\r\n\r\n");
-    assert!(exchange(port, &request("/healthz")).starts_with("HTTP/1.1 200"));
-    for path in ["/metrics", "/"] {
-        let refusal = exchange(port, &request(path));
+    for (more, statuses) in [
+        (&[][..], [200, 200, 401]),
+        (&["--metrics-tls", "yes"], [200, 400, 400]),
+    ] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (authority, port) = (Authority::new(), free_port());
+        let port_text = port.to_string();
+        let more = [&["--metrics-port", &port_text], more].concat();
+        let _node = TlsServer::start(dir.path(), &authority, &more);
+        for (path, status) in ["/healthz", "/metrics", "/"].into_iter().zip(statuses) {
+            let answer = exchange(port, &request(path));
+            assert!(
+                answer.starts_with(&format!("HTTP/1.1 {status}")),
+                "{answer}"
+            );
+            assert!(status != 400 || answer.contains("https://"), "{answer}");
+        }
+        let name = "localhost".try_into().expect("a name");
+        let connection = ClientConnection::new(authority.stranger(), name).expect("a client");
+        let socket = std::net::TcpStream::connect(("127.0.0.1", port)).expect("a connection");
+        let mut stream = StreamOwned::new(connection, socket);
+        stream
+            .write_all(request("/metrics").as_bytes())
+            .expect("sent");
+        let answer = std::io::read_to_string(stream).expect("an answer and its end");
         assert!(
-            refusal.starts_with("HTTP/1.1 400") && refusal.contains("https://"),
-            "{refusal}"
+            answer.starts_with("HTTP/1.1 200") && answer.contains("# TYPE"),
+            "{answer}"
         );
     }
-    let name = "localhost".try_into().expect("a name");
-    let connection = ClientConnection::new(authority.stranger(), name).expect("a client");
-    let socket = std::net::TcpStream::connect(("127.0.0.1", port)).expect("a connection");
-    let (mut stream, mut answer) = (StreamOwned::new(connection, socket), String::new());
-    stream
-        .write_all(request("/metrics").as_bytes())
-        .expect("sent");
-    stream
-        .read_to_string(&mut answer)
-        .expect("an answer and its end");
-    assert!(
-        answer.starts_with("HTTP/1.1 200") && answer.contains("# TYPE"),
-        "{answer}"
-    );
 }
 
 #[test]

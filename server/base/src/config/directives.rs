@@ -2,6 +2,7 @@
 //! both anew: `UPDATE_GOLDENFILES=1 cargo test --test system manual::generated`.
 
 use os::logging::LogLevel;
+use os::tls::MetricsTls;
 
 use super::fields::{
     GB, INT_MAX, LONG_MAX, MB, bool_of, choice_of, int_of, memory_of, secret_of, text_of,
@@ -254,7 +255,8 @@ const NETWORK: &[Directive] = &[
         "unixsocket",
         "\"\"",
         text_of!(unixsocket, "a path"),
-        "The path of a Unix socket for client connections. If the value is empty, the server opens no Unix socket.",
+        "The path of a Unix socket for client connections. If the value is empty, the server opens no Unix socket. The server does not \
+         start if another server is listening at this path.",
     ),
     Directive::new(
         "unixsocketperm",
@@ -377,10 +379,13 @@ const NETWORK: &[Directive] = &[
     .own(),
     Directive::new(
         "metrics-tls",
-        "no",
-        bool_of!(tls.metrics),
+        "auto",
+        choice_of!(tls.metrics, MetricsTls),
         "Serves `metrics-port` over HTTPS, with `tls-cert-file`. Clients need no certificate. The three health checks also answer over \
-         plain HTTP, so load balancers need no change. All other plain requests get status 400.",
+         plain HTTP, so load balancers need no change. Other plain requests get status 400.\n\
+         - `auto`: uses HTTPS if `tls-port` is set. Clients that connect from a loopback address may still use plain HTTP.\n\
+         - `yes`: requires HTTPS of all clients.\n\
+         - `no`: serves only plain HTTP.",
     )
     .own(),
 ];
@@ -411,7 +416,8 @@ const PROCESS: &[Directive] = &[
         "pidfile",
         "\"\"",
         text_of!(pidfile, "a path"),
-        "The file that contains the process ID while the server is running. If the value is empty, the server writes no PID file.",
+        "The file that contains the process ID while the server is running. If the value is empty, the server writes no PID file. If the \
+         file cannot be written, or belongs to another running server, the server logs a warning and runs without it.",
     ),
     Directive::new(
         "loglevel",

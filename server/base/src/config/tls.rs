@@ -1,6 +1,6 @@
 //! The TLS directives, for clients and for the links between nodes. [`os::tls`] loads the files.
 
-use os::tls::AuthClients;
+use os::tls::{AuthClients, MetricsTls};
 
 use super::directives::Directive;
 use super::fields::{bool_of, choice_of, int_of, text_of};
@@ -12,6 +12,11 @@ impl Choice for AuthClients {
         ("yes", Self::Yes),
         ("optional", Self::Optional),
     ];
+}
+
+impl Choice for MetricsTls {
+    const NAMES: &'static [(&'static str, Self)] =
+        &[("auto", Self::Auto), ("yes", Self::Yes), ("no", Self::No)];
 }
 
 /// The rows.
@@ -26,8 +31,9 @@ pub const ROWS: &[Directive] = &[
         "tls-cert-file",
         "\"\"",
         text_of!(tls.cert_file, "a path"),
-        "The certificate of this node, in PEM format. Put any intermediate certificates after it in the same file. The server reloads all \
-         certificate and key files when they change, and uses the new contents for new connections.",
+        "The certificate of this node, in PEM format. Put any intermediate certificates after it in the same file, or into \
+         `tls-ca-cert-file`. The server reloads all certificate and key files when they change, and uses the new contents for new \
+         connections.",
     )
     .per_node(),
     Directive::new(
@@ -57,7 +63,7 @@ pub const ROWS: &[Directive] = &[
         "\"\"",
         text_of!(tls.ca_cert_file, "a path"),
         "The certificates of the trusted certificate authorities (CAs), in PEM format. The certificates of clients and of other nodes \
-         must be issued by one of these CAs.",
+         must be issued by one of these CAs. A self-signed certificate is trusted if exactly that certificate is in this file.",
     )
     .per_node(),
     Directive::new(
@@ -101,8 +107,8 @@ pub const ROWS: &[Directive] = &[
         "tls-ciphers",
         "\"\"",
         text_of!(tls.ciphers, "names of cipher suites"),
-        "The allowed cipher suites for TLS 1.2. Use the OpenSSL names, separated by colons. An empty value allows all supported suites, \
-         which are ECDHE with AES-GCM or ChaCha20.",
+        "The allowed cipher suites for TLS 1.2, as an OpenSSL cipher list such as `HIGH:!AES128`. The list selects among the supported \
+         suites, which are ECDHE with AES-GCM or ChaCha20, and other names are skipped. An empty value allows all supported suites.",
     )
     .run_time(),
     Directive::new(

@@ -10,16 +10,28 @@
 //! | file | what it holds |
 //! |---|---|
 //! | `anonymous` | TLS between nodes without certificates |
+//! | `authorities` | the trusted certificates |
+//! | `certificate` | the fields of a certificate |
+//! | `cipher_list` | OpenSSL's lists of cipher suites |
+//! | `expiry` | when this node's certificates expire |
+//! | `files` | PEM files |
+//! | `identity` | a certificate that this node presents |
 //! | `links` | the handshakes of links between nodes |
 //! | `material` | builds the rustls configuration from files and settings |
 //! | `reasons` | why a handshake has failed |
 //! | `settings` | the values of the directives |
-//! | `suites` | names of protocol versions and cipher suites |
+//! | `suites` | the provider of cryptography, protocol versions and cipher suites |
 //! | `sessions` | sessions that clients may resume |
-//! | `verify` | the check of another node's certificate |
+//! | `verify` | the check of a peer's certificate |
 //! | `watch` | files that change |
 
 mod anonymous;
+mod authorities;
+mod certificate;
+mod cipher_list;
+mod expiry;
+mod files;
+mod identity;
 mod links;
 mod material;
 mod reasons;
@@ -40,11 +52,12 @@ use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
 pub use anonymous::ChannelBinding;
+pub use expiry::Expiry;
 pub use links::{LinkEncryption, TlsLink};
 pub use material::Error;
 use material::{LinkTls, Material};
 pub use reasons::reason;
-pub use settings::{AuthClients, TlsSettings};
+pub use settings::{AuthClients, MetricsTls, TlsSettings};
 pub use suites::default_provider;
 pub use watch::keep_current;
 
@@ -82,6 +95,12 @@ impl Tls {
     /// Whether there is a certificate, so that clients can be served.
     pub fn is_on(&self) -> bool {
         self.current.load().is_some()
+    }
+
+    /// When the certificates in force expire.
+    pub fn expiries(&self) -> Vec<Expiry> {
+        let current = self.current.load_full();
+        current.map_or_default(|it| it.expiries.clone())
     }
 
     fn links(&self) -> io::Result<LinkTls> {

@@ -4,6 +4,10 @@ use std::io;
 
 use tokio_rustls::rustls::{AlertDescription, CertificateError, Error};
 
+/// Other keys, such as Ed448, DSA and those on Brainpool curves, do not work.
+pub(super) const SUPPORTED_KEYS: &str =
+    "Use RSA with 2048 to 8192 bits, ECDSA with P-256, P-384 or P-521, or Ed25519";
+
 /// Describes what was wrong with the other side, or why the other side refused this one.
 pub fn reason(error: &io::Error) -> String {
     let inner = error.get_ref();
@@ -29,16 +33,36 @@ fn of_library(error: &Error) -> &'static str {
     }
 }
 
-/// Whether the error is about an X.509 version 1 certificate, as `openssl x509 -req` makes without extensions. rustls wraps the error of
-/// another library, so only its text identifies it.
+/// Whether the error is about an X.509 version 1 certificate, as `openssl x509 -req` makes without extensions.
 pub(super) fn is_of_version_1(error: &CertificateError) -> bool {
-    matches!(error, CertificateError::Other(other) if format!("{other:?}").contains("UnsupportedCertVersion"))
+    is_other(error, "UnsupportedCertVersion")
+}
+
+/// rustls wraps some errors of another library, so only their text identifies them.
+fn is_other(error: &CertificateError, name: &str) -> bool {
+    matches!(error, CertificateError::Other(other) if format!("{other:?}").contains(name))
 }
 
 fn of_certificate(error: &CertificateError) -> &'static str {
     match error {
         error if is_of_version_1(error) => {
             "the certificate of the other side is X.509 version 1, and version 3 is needed"
+        }
+        error if is_other(error, "CaUsedAsEndEntity") => {
+            "the certificate of the other side is marked as a CA. If it is self-signed, add exactly that certificate to \
+             tls-ca-cert-file. Otherwise issue it again with basicConstraints=CA:FALSE"
+        }
+        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
+            "the extendedKeyUsage in the certificate of the other side does not allow this use: a server needs serverAuth, a client \
+             clientAuth, and a node both"
+        }
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "the certificate of the other side uses an unsupported algorithm, such as SHA-1 or Ed448: issue it again with RSA, ECDSA \
+             or Ed25519, and with SHA-256, SHA-384 or SHA-512"
+        }
+        CertificateError::BadSignature => {
+            "the certificate of the other side has a wrong signature, or it involves an RSA key of fewer than 2048 bits"
         }
         CertificateError::UnknownIssuer => {
             "the certificate of the other side is not signed by an authority in tls-ca-cert-file or tls-ca-cert-dir"

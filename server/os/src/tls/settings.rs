@@ -24,7 +24,7 @@ pub struct TlsSettings {
     pub cluster: bool,
     pub replication: bool,
     pub cluster_encryption: bool,
-    pub metrics: bool,
+    pub metrics: MetricsTls,
     /// As given; empty allows all. Likewise for the cipher suites.
     pub protocols: String,
     pub ciphers: String,
@@ -53,7 +53,16 @@ impl TlsSettings {
 
     /// Whether any connection needs a certificate.
     pub fn is_used(&self) -> bool {
-        self.port != 0 || self.links() || self.metrics
+        self.port != 0 || self.links() || self.serves_https()
+    }
+
+    /// Whether `metrics-port` speaks HTTPS.
+    pub fn serves_https(&self) -> bool {
+        match self.metrics {
+            MetricsTls::Auto => self.port != 0,
+            MetricsTls::Yes => true,
+            MetricsTls::No => false,
+        }
     }
 
     /// Finds values that contradict each other. The error says what to do.
@@ -96,4 +105,17 @@ pub enum AuthClients {
     Yes,
     /// Clients may present a certificate, which must then be valid.
     Optional,
+}
+
+/// Whether `metrics-port` speaks HTTPS.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MetricsTls {
+    /// If there is a `tls-port`, because the status page takes the passwords that this port protects. Clients on the same
+    /// machine may still use plain HTTP.
+    #[default]
+    Auto,
+    /// Always.
+    Yes,
+    /// Never.
+    No,
 }

@@ -1,53 +1,10 @@
-//! Names of protocol versions and cipher suites, as redis.conf and OpenSSL have them.
+//! The cryptography: its provider, and the protocol versions and cipher suites that the settings allow.
 
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::SupportedProtocolVersion;
+use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
-use tokio_rustls::rustls::{CipherSuite, SupportedCipherSuite, SupportedProtocolVersion};
 
-use super::material::Error;
-use crate::tls::TlsSettings;
-
-const TLS12_NAMES: &[(&str, CipherSuite)] = &[
-    (
-        "ECDHE-ECDSA-AES256-GCM-SHA384",
-        CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
-    ),
-    (
-        "ECDHE-ECDSA-AES128-GCM-SHA256",
-        CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
-    ),
-    (
-        "ECDHE-ECDSA-CHACHA20-POLY1305",
-        CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
-    ),
-    (
-        "ECDHE-RSA-AES256-GCM-SHA384",
-        CipherSuite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
-    ),
-    (
-        "ECDHE-RSA-AES128-GCM-SHA256",
-        CipherSuite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
-    ),
-    (
-        "ECDHE-RSA-CHACHA20-POLY1305",
-        CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
-    ),
-];
-
-const TLS13_NAMES: &[(&str, CipherSuite)] = &[
-    (
-        "TLS_AES_256_GCM_SHA384",
-        CipherSuite::TLS13_AES_256_GCM_SHA384,
-    ),
-    (
-        "TLS_AES_128_GCM_SHA256",
-        CipherSuite::TLS13_AES_128_GCM_SHA256,
-    ),
-    (
-        "TLS_CHACHA20_POLY1305_SHA256",
-        CipherSuite::TLS13_CHACHA20_POLY1305_SHA256,
-    ),
-];
+use super::{Error, TlsSettings, cipher_list};
 
 /// The versions that `tls-protocols` names.
 pub(super) fn versions(
@@ -68,12 +25,8 @@ pub(super) fn versions(
 }
 
 /// The cryptography of every TLS connection.
-#[expect(
-    deprecated,
-    reason = "only aws-lc has post-quantum key exchange, and it would be a second library of ciphers"
-)]
 pub fn default_provider() -> CryptoProvider {
-    ring::default_provider()
+    aws_lc_rs::default_provider()
 }
 
 /// The cryptography, with the cipher suites that the settings name, in their order.
@@ -84,65 +37,29 @@ pub(super) fn provider(settings: &TlsSettings) -> Result<CryptoProvider, Error> 
         .iter()
         .copied()
         .partition(|suite| suite.tls13().is_some());
-    let mut suites = chosen(
-        "tls-ciphersuites",
-        &settings.ciphersuites,
-        TLS13_NAMES,
-        tls13,
-    )?;
-    suites.extend(chosen(
-        "tls-ciphers",
-        &settings.ciphers,
-        TLS12_NAMES,
-        tls12,
-    )?);
-    provider.cipher_suites = suites;
-    Ok(provider)
-}
-
-fn chosen(
-    directive: &str,
-    list: &str,
-    names: &[(&str, CipherSuite)],
-    all: Vec<SupportedCipherSuite>,
-) -> Result<Vec<SupportedCipherSuite>, Error> {
-    if list.is_empty() {
-        return Ok(all);
-    }
-    let find = |word: &str| {
-        let (_, id) = names
-            .iter()
-            .find(|(name, _)| name.eq_ignore_ascii_case(word))?;
-        all.iter().find(|suite| suite.suite() == *id).copied()
+    let select = |directive: &str, list: &str, available: &[_]| {
+        cipher_list::select(list, available)
+            .map_err(|reason| Error::Setting(format!("{directive} {list:?}: {reason}")))
     };
-    let words = list.split(':');
-    words
-        .map(|word| {
-            find(word).ok_or_else(|| {
-                let known: Vec<&str> = names.iter().map(|(name, _)| *name).collect();
-                Error::Setting(format!(
-                    "{directive} {word:?} is not supported; the supported names are {}",
-                    known.join(":")
-                ))
-            })
-        })
-        .collect()
+    provider.cipher_suites = [
+        select("tls-ciphersuites", &settings.ciphersuites, &tls13)?,
+        select("tls-ciphers", &settings.ciphers, &tls12)?,
+    ]
+    .concat();
+    Ok(provider)
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio_rustls::rustls::CipherSuite;
+
     use super::*;
 
     #[test]
-    fn every_suite_has_a_name_and_can_be_selected_by_it() {
-        let every = provider(&TlsSettings::default()).expect("all");
-        assert_eq!(
-            every.cipher_suites.len(),
-            TLS12_NAMES.len() + TLS13_NAMES.len()
-        );
+    fn each_directive_selects_the_suites_of_its_version() {
         let some = TlsSettings {
             ciphers: "ECDHE-RSA-AES128-GCM-SHA256:ECDHE-RSA-AES256-GCM-SHA384".to_owned(),
-            ciphersuites: "TLS_CHACHA20_POLY1305_SHA256".to_owned(),
+            ciphersuites: "TLS_AES_128_CCM_SHA256:TLS_CHACHA20_POLY1305_SHA256".to_owned(),
             ..TlsSettings::default()
         };
         let suites: Vec<CipherSuite> = provider(&some)
@@ -164,11 +81,11 @@ mod tests {
     #[test]
     fn unknown_names_are_refused_with_the_known_ones() {
         let wrong = TlsSettings {
-            ciphers: "DEFAULT:!MEDIUM".to_owned(),
+            ciphers: "MEDIUM".to_owned(),
             ..TlsSettings::default()
         };
         let error = provider(&wrong).expect_err("no such name").to_string();
-        assert!(error.contains("tls-ciphers \"DEFAULT\"") && error.contains("ECDHE-RSA"));
+        assert!(error.contains("tls-ciphers \"MEDIUM\"") && error.contains("ECDHE-RSA"));
         let wrong = TlsSettings {
             protocols: "TLSv1.1 TLSv1.2".to_owned(),
             ..TlsSettings::default()

@@ -1,14 +1,17 @@
-//! Certificates are renewed while the server runs: their files are read again when they change.
+//! Certificates are renewed while the server runs: their files are read again when they change. The log announces their expiry.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
-use super::{Tls, TlsSettings, material};
+use super::{Expiry, Tls, TlsSettings, files};
 use crate::beat;
 
 /// The time between two checks of the files.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time between two warnings about a certificate that expires soon.
+const REMINDER_INTERVAL: Duration = Duration::from_hours(24);
 
 /// The metadata by which a change of a file is detected.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +26,7 @@ fn stamps(settings: &TlsSettings) -> Vec<Stamp> {
         let metadata = std::fs::metadata(path).ok()?;
         Some((metadata.modified().ok()?, metadata.len(), metadata.ino()))
     };
-    material::files(settings)
+    files::all(settings)
         .into_iter()
         .map(|path| Stamp {
             state: state(&path),
@@ -37,7 +40,14 @@ fn stamps(settings: &TlsSettings) -> Vec<Stamp> {
 pub async fn keep_current(tls: &Tls, configured: impl Fn() -> TlsSettings) -> ! {
     let mut settings = configured();
     let mut seen = stamps(&settings);
+    let mut reminded: Option<Instant> = None;
     loop {
+        if reminded.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL) {
+            for problem in tls.expiries().iter().filter_map(Expiry::problem) {
+                tracing::warn!("{problem} {}", Expiry::ADVICE);
+                reminded = Some(Instant::now());
+            }
+        }
         beat::next(INTERVAL).await;
         let current = configured();
         let now = stamps(&current);

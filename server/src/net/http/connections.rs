@@ -12,14 +12,14 @@ use hyper::header::{CONNECTION, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use os::tls::{self, Tls};
+use os::tls;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{HttpContext, NEEDS_TLS, health, line};
+use super::{HttpContext, Https, NEEDS_TLS, health, line};
 use crate::net::listener;
 
 /// A longer request gets status 431.
@@ -56,7 +56,7 @@ struct OpenConnection {
 }
 
 /// Serves the connections of `listener` until the runtime ends.
-pub(super) async fn accept(listener: TcpListener, tls: Option<Arc<Tls>>, node: HttpContext) {
+pub(super) async fn accept(listener: TcpListener, https: Option<Https>, node: HttpContext) {
     let places = Arc::new(ConnectionSlots {
         connections: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
         pages: Semaphore::new(MAX_PAGES),
@@ -72,7 +72,7 @@ pub(super) async fn accept(listener: TcpListener, tls: Option<Arc<Tls>>, node: H
             }
         };
         let (idle, idle_since) = watch::channel(Some(Instant::now()));
-        let (places, node, tls) = (Arc::clone(&places), node.clone(), tls.clone());
+        let (places, node, https) = (Arc::clone(&places), node.clone(), https.clone());
         let task = tokio::spawn(async move {
             let connection = HttpConnection {
                 from,
@@ -83,7 +83,7 @@ pub(super) async fn accept(listener: TcpListener, tls: Option<Arc<Tls>>, node: H
             tokio::select! {
                 // A request that has arrived comes before a time limit.
                 biased;
-                served = connection.serve(stream, tls.as_deref()) => {
+                served = connection.serve(stream, https.as_ref()) => {
                     if let Err(error) = served {
                         tracing::debug!(%from, %error, "an HTTP connection failed");
                     }
@@ -122,18 +122,21 @@ struct HttpConnection<'c> {
 }
 
 impl HttpConnection<'_> {
-    async fn serve(self, stream: TcpStream, tls: Option<&Tls>) -> anyhow::Result<()> {
-        let Some(tls) = tls else {
+    async fn serve(self, stream: TcpStream, https: Option<&Https>) -> anyhow::Result<()> {
+        let Some(https) = https else {
             return self.serve_requests(stream, false).await;
         };
         let mut first = [0];
         stream.peek(&mut first).await?;
         match first {
             [tls::FIRST_BYTE] => {
-                self.serve_requests(tls.accept_https(stream).await?, false)
-                    .await
+                let stream = https.certificates.accept_https(stream).await?;
+                self.serve_requests(stream, false).await
             }
-            _ => self.serve_requests(stream, true).await,
+            _ => {
+                let only_probes = https.is_required_of(self.from.ip());
+                self.serve_requests(stream, only_probes).await
+            }
         }
     }
 

@@ -6,7 +6,8 @@
 //! | `/healthz`, `/readyz`, `/leader` | load balancers (`health`) | no |
 //! | `/` and its files | people (`page`, `cluster`) | of a user (`login`) |
 //!
-//! With `metrics-tls`, the same port speaks HTTPS, and only the health checks answer without it.
+//! With `metrics-tls`, which `tls-port` implies, the same port speaks HTTPS, and only the health checks answer without it.
+//! Unless the value is `yes`, requests from this machine need no TLS either, since they cross no network.
 
 mod cluster;
 mod connections;
@@ -14,22 +15,23 @@ mod health;
 mod login;
 mod page;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use base::session::clients::is_loopback;
 use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use node::services::Shared;
 use ops::admin;
-use os::tls::Tls;
+use os::tls::{MetricsTls, Tls, TlsSettings};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinError;
 
 const ELSEWHERE: &str = "the status page is at /, the metrics are at /metrics, and the health checks are at /healthz, /readyz and /leader";
 
-const NEEDS_TLS: &str = "this port uses TLS (metrics-tls yes): use https://";
+const NEEDS_TLS: &str = "this port uses TLS (metrics-tls): use https://";
 
 const PLAIN_TEXT: &str = "text/plain; version=0.0.4";
 
@@ -49,21 +51,40 @@ pub(super) enum HttpContext {
     Running(Arc<Shared>),
 }
 
+/// The TLS of `metrics-port`.
+#[derive(Clone)]
+struct Https {
+    certificates: Arc<Tls>,
+    mode: MetricsTls,
+}
+
+impl Https {
+    /// Whether a client at this address gets only the health checks over plain HTTP.
+    fn is_required_of(&self, client: IpAddr) -> bool {
+        self.mode == MetricsTls::Yes || !is_loopback(client)
+    }
+}
+
 /// The listeners of `metrics-port`.
 pub(super) struct HttpServer {
     listeners: Vec<std::net::TcpListener>,
     /// `None` without `metrics-tls`.
-    tls: Option<Arc<Tls>>,
+    https: Option<Https>,
 }
 
 impl HttpServer {
     /// Begins to keep counters, for the whole process.
     pub(super) fn new(
         listeners: Vec<std::net::TcpListener>,
-        tls: Option<Arc<Tls>>,
+        settings: &TlsSettings,
+        certificates: &Arc<Tls>,
     ) -> anyhow::Result<Self> {
         admin::metrics::start_recording()?;
-        Ok(Self { listeners, tls })
+        let https = settings.serves_https().then(|| Https {
+            certificates: Arc::clone(certificates),
+            mode: settings.metrics,
+        });
+        Ok(Self { listeners, https })
     }
 
     /// Answers requests until the current runtime ends.
@@ -72,7 +93,7 @@ impl HttpServer {
             let listener = TcpListener::from_std(listener.try_clone()?)?;
             tokio::spawn(connections::accept(
                 listener,
-                self.tls.clone(),
+                self.https.clone(),
                 node.clone(),
             ));
         }
@@ -145,4 +166,26 @@ fn unauthorized(advice: &str) -> Response {
         .headers_mut()
         .insert(header::WWW_AUTHENTICATE, challenge);
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn by_default_only_this_machine_may_omit_tls() {
+        let https = Https {
+            certificates: Arc::default(),
+            mode: MetricsTls::Auto,
+        };
+        for (client, expected) in [
+            ("10.0.0.1", true),
+            ("::ffff:10.0.0.1", true),
+            ("127.0.0.1", false),
+            ("::1", false),
+        ] {
+            let address = client.parse().expect("an address");
+            assert_eq!(https.is_required_of(address), expected, "{client}");
+        }
+    }
 }

@@ -3,6 +3,7 @@
 //! Each of [`SUBJECTS`] has a module. `/metrics` counts the findings of each subject, so a new finding needs no alert rule of its own.
 
 mod backups;
+mod certificates;
 pub mod encryption;
 mod holds;
 mod memory;
@@ -37,6 +38,7 @@ pub const SUBJECTS: &[(&str, HealthCheck)] = &[
     ("memory-only", memory_only::of_memory_only),
     ("safeguards", safeguards::of_safeguards),
     ("disk", node::of_disk),
+    ("certificates", certificates::of_certificates),
     ("backups", backups::of_backups),
     ("encryption", encryption::of_encryption),
     ("primary", primary::of_primary),

@@ -205,6 +205,12 @@ pub fn render(shared: &Shared) -> String {
         "Disk space that is left until writes are refused.",
     )
     .plain(shared.store.reserve.headroom_bytes());
+    let expiries = shared.store.tls.expiries();
+    text.family(
+        "tls_certificate_expiry_timestamp_seconds",
+        "Unix time at which this node's server certificate, its client certificate, or their CA expires.",
+    )
+    .by("certificate", expiries.iter().map(|it| (it.label(), it.unix_seconds)));
     let findings = SUBJECTS
         .iter()
         .map(|(subject, check)| (subject, check(shared).len()));

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
-use super::{Material, files};
-use crate::tls::{AuthClients, TlsSettings};
+use super::{Authorities, Material};
+use crate::tls::{AuthClients, TlsSettings, files};
 
 /// A certificate from `openssl x509 -req` without extensions, like the test certificates of old versions of Redis.
 const VERSION_1: &str = "\
@@ -74,12 +74,29 @@ fn good_files_serve_clients_and_links() {
         ..settings.clone()
     };
     assert!(Material::load(&by_directory).expect("good files").is_some());
-    assert_eq!(files(&settings).len(), 3);
+    assert_eq!(files::all(&settings).len(), 3);
     assert!(
         Material::load(&TlsSettings::default())
             .expect("nothing to do")
             .is_none()
     );
+}
+
+#[test]
+fn byte_order_marks_and_windows_line_ends_are_read() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let settings = write(dir.path());
+    let as_on_windows = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    for path in files::all(&settings) {
+        let mut text = as_on_windows(&std::fs::read_to_string(&path).expect("read"));
+        if path == Path::new(&settings.ca_cert_file) {
+            text += &as_on_windows(&authority().pem());
+        }
+        std::fs::write(&path, text).expect("written");
+    }
+    assert!(Material::load(&settings).expect("good files").is_some());
+    let authorities = Authorities::read(&settings).expect("good files");
+    assert_eq!(authorities.roots.len(), 2);
 }
 
 #[test]
@@ -99,6 +116,8 @@ fn bad_files_are_named_with_what_is_wrong() {
     let text = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
     std::fs::write(&encrypted, text).expect("written");
     assert!(refusal(&with_key(&encrypted.display().to_string())).contains("openssl pkey"));
+    std::fs::write(&encrypted, text.replace("ENCRYPTED ", "")).expect("written");
+    assert!(refusal(&with_key(&encrypted.display().to_string())).contains("Use RSA with 2048"));
     let no_certificate = TlsSettings {
         cert_file: settings.key_file.clone(),
         ..settings.clone()
