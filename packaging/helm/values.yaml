@@ -92,6 +92,8 @@ metrics:
   serviceMonitor: false
   alerts: false
   labels: {}
+  # With TLS, Prometheus uses HTTPS, and expects this name in the certificate. The default is the Service, as in tinykv.shop.svc.
+  serverName: ""
   # A ConfigMap for Grafana's sidecar. One dashboard shows all releases.
   dashboard: false
 

@@ -3,6 +3,12 @@
 {{ .Values.tls.enabled | ternary (.Values.tls.only | ternary "only" "also") "none" }}
 {{- end }}
 
+{{/* Not empty if the metrics are served over HTTPS. The server's default follows tls-port. */}}
+{{- define "tinykv.metricsTls" -}}
+{{- $value := get .Values.config "metrics-tls" | toString | lower }}
+{{- if or (has $value (list "yes" "true")) (and .Values.tls.enabled (not (has $value (list "no" "false")))) }}yes{{ end }}
+{{- end }}
+
 {{- define "tinykv.clientPorts" -}}
 {{ if ne (include "tinykv.tls" .) "only" }}client: 6379{{ end }}
 {{ if .Values.tls.enabled }}tls: 6380{{ end }}

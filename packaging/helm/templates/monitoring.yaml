@@ -11,6 +11,13 @@ spec:
       {{ include "tinykv.selector" . }}
   endpoints:
     - port: metrics
+      {{- if include "tinykv.metricsTls" . }}
+      scheme: https
+      tlsConfig:
+        ca: {secret: {name: {{ include "tinykv.tlsSecret" . | quote }}, key: ca.crt}}
+        # Prometheus connects to the addresses of the pods, which are not in the certificate.
+        serverName: {{ .Values.metrics.serverName | default (printf "%s.%s.svc" $name .Release.Namespace) | quote }}
+      {{- end }}
       relabelings:
         - {action: replace, targetLabel: job, replacement: {{ include "tinykv.job" . }}}
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}

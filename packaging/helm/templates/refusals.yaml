@@ -45,6 +45,9 @@
 {{- if ne (list .tls.existingSecret .tls.certManager.issuerRef.name | compact | len) (ternary 1 0 .tls.enabled) }}
   {{- fail "For TLS, set tls.enabled and one of tls.existingSecret and tls.certManager.issuerRef.name. Without TLS, set none." }}
 {{- end }}
+{{- if and (include "tinykv.metricsTls" $) (not .tls.enabled) }}
+  {{- fail "config.metrics-tls needs a certificate. Set tls.enabled." }}
+{{- end }}
 {{- if and (hasPrefix "s3://" .backup.url) (eq (empty .backup.credentialsSecret) (empty .backup.role)) }}
   {{- fail "A bucket needs one of backup.credentialsSecret and backup.role." }}
 {{- end }}
@@ -69,7 +72,6 @@
   "tls-(port|cluster|cert-file|key-file|ca-cert-file)" "Use the values of tls"
   "backup-(url|role|key-file)" "Use the values of backup"
   "cluster-encryption" "Use encryptNodes"
-  "metrics-tls" "Remove it"
   "include" "Use configSecret"
   "memory-only" "Use kind"
   "sharding" "Use mode"

@@ -186,6 +186,28 @@ def test_the_server_names_a_wrong_directive_as_the_hook_expects() -> None:
     assert "command line: " in run(os.environ["TINYKV_BIN"], "--backup", "list", "--maxclient", "5", fails=True)
 
 
+@pytest.mark.parametrize(
+    ("values", "name"),
+    [
+        ("tls.enabled=true", "shop-tinykv.web.svc"),
+        ("config.metrics-tls=yes,metrics.serverName=kv.example.com", "kv.example.com"),
+        ("config.metrics-tls=no", None),
+        ("config.metrics-tls=false", None),
+    ],
+)
+def test_prometheus_uses_https_if_the_server_does(values: str, name: str | None) -> None:
+    objects = render("-f", EVERYTHING, "--set", values)
+    [endpoint] = objects["ServiceMonitor"]["spec"]["endpoints"]
+    assert endpoint.get("scheme") == (name and "https")
+    if name:
+        secret = {"name": objects["Certificate"]["spec"]["secretName"], "key": "ca.crt"}
+        assert endpoint["tlsConfig"] == {"ca": {"secret": secret}, "serverName": name}
+
+
+def test_prometheus_uses_http_without_tls() -> None:
+    assert "scheme" not in render("--set", "metrics.serviceMonitor=true")["ServiceMonitor"]["spec"]["endpoints"][0]
+
+
 def test_objects_for_other_operators_fit_the_pods() -> None:
     objects = render("-f", EVERYTHING)
     monitor, certificate = objects["ServiceMonitor"]["spec"], objects["Certificate"]["spec"]
@@ -227,6 +249,7 @@ def test_objects_for_other_operators_fit_the_pods() -> None:
         ("auth.users.shop=+get,hooks=false", "hooks=true"),
         ("tls.enabled=true", "tls.existingSecret"),
         ("tls.existingSecret=a", "tls.enabled"),
+        ("config.metrics-tls=yes", "Set tls.enabled"),
         ("backup.url=s3://a/b", "backup.credentialsSecret"),
         ("backup.url=backups", "all pods share"),
         ("backup.keySecret=a", "without backup.url"),
