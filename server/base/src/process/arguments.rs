@@ -3,15 +3,13 @@
 //! A process masks its own secrets as soon as it runs. When it starts this program again, the command line is masked from the beginning,
 //! and the real arguments are in the environment, which other users cannot read.
 
-mod overwrite;
-
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::process::Command;
 use std::sync::OnceLock;
 use std::{env, io};
 
-use self::overwrite::overwrite_arguments;
+use os::system;
 
 use crate::config::directives;
 
@@ -28,7 +26,7 @@ pub fn own() -> &'static [OsString] {
     static OWN: OnceLock<Vec<OsString>> = OnceLock::new();
     OWN.get_or_init(|| {
         let mut given: Vec<_> = env::args_os().collect();
-        overwrite_arguments(&given, &masked(&given));
+        system::overwrite_arguments(&given, &masked(&given));
         // The variable may be inherited from an unrelated process.
         if let Some(real) = unmasked().filter(|real| given.get(1..) == Some(&masked(real)[..])) {
             given.truncate(1);

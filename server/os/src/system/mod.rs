@@ -3,6 +3,7 @@
 //! Linux is for production. macOS is for development, and gets plain substitutes. Those in `portable` run on Linux too, where the tests
 //! compare them with the originals. The crate `storage` does not depend on this one, and has its own substitutes.
 
+mod arguments;
 #[cfg(target_os = "linux")]
 mod epoll;
 #[cfg(target_os = "linux")]
@@ -24,6 +25,7 @@ cfg_select! {
     }
 }
 
+pub use arguments::overwrite_arguments;
 pub(crate) use native::remap;
 pub use native::{BOOT_CLOCK, boot_id, input_from_memory, refuse_huge_pages, resident_bytes};
 pub use native::{COARSE_CLOCK, THREAD_USAGE, abstract_address, machine_bytes};

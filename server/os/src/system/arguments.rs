@@ -5,7 +5,7 @@ use std::ffi::{CStr, OsString, c_char};
 use std::os::unix::ffi::OsStrExt as _;
 
 /// Replaces the process's arguments, `given`, by others of the same lengths. No other thread may be running.
-pub(super) fn overwrite_arguments(given: &[OsString], shown: &[OsString]) {
+pub fn overwrite_arguments(given: &[OsString], shown: &[OsString]) {
     let mut at = first_argument();
     for (given, shown) in given.iter().zip(shown) {
         // SAFETY: `at` points to the first argument, or to the string after one that is not the last.
