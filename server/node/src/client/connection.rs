@@ -29,6 +29,7 @@ use super::pipeline::Pipeline;
 use super::read_ahead::{ReadAhead, Socket};
 use super::registered::Registered;
 use super::runner::{PipelineRunner, note_received, note_sent};
+use super::start_tls;
 use crate::region::batch::MAX_BATCH_BYTES;
 use crate::services::{Shared, request_memory, users};
 use crate::store::StopMode;
@@ -70,26 +71,47 @@ pub fn serve(
     serve_replica: ServeReplica,
 ) -> LocalBoxFuture<'static, ()> {
     match stream {
-        ClientStream::Tcp(stream) => Box::pin(serve_socket(client, stream, serve_replica)),
-        ClientStream::Tls(stream) => Box::pin(serve_socket(client, *stream, serve_replica)),
-        ClientStream::Unix(stream) => Box::pin(serve_socket(client, stream, serve_replica)),
+        ClientStream::Tcp(stream) => Box::pin(serve_tcp(client, stream, serve_replica)),
+        ClientStream::Tls(stream) => {
+            Box::pin(serve_socket(client, *stream, serve_replica).map(drop))
+        }
+        ClientStream::Unix(stream) => {
+            Box::pin(serve_socket(client, stream, serve_replica).map(drop))
+        }
     }
 }
 
-async fn serve_socket<S: Socket>(client: Registered, stream: S, serve_replica: ServeReplica) {
+async fn serve_tcp(client: Registered, stream: TcpStream, serve_replica: ServeReplica) {
+    if let Some((client, stream)) = serve_socket(client, stream, serve_replica).await
+        && let Some(stream) = Box::pin(start_tls::accept(&client, stream)).await
+    {
+        serve(client, ClientStream::Tls(stream), serve_replica).await;
+    }
+}
+
+/// Gives the connection back if it is to continue in TLS.
+async fn serve_socket<S: Socket>(
+    client: Registered,
+    stream: S,
+    serve_replica: ServeReplica,
+) -> Option<(Registered, S)> {
     let id = client.client().id;
     let _socket = client.socket();
     let mut connection = ClientConnection::new(&client, stream, serve_replica);
     let ended = connection.run().await;
+    if matches!(ended, Ok(ClosedBy::StartTls)) {
+        return Some((client, connection.stream.into_inner()));
+    }
     drop(client);
     match ended {
-        Ok(ClosedBy::Client | ClosedBy::Idle) => {}
+        Ok(ClosedBy::Client | ClosedBy::Idle | ClosedBy::StartTls) => {}
         Ok(ClosedBy::Server) => {
             connection.session.subscriptions.end();
             Box::pin(linger(connection.stream.into_inner())).await;
         }
         Err(error) => tracing::debug!(client = id, "connection closed: {error}"),
     }
+    None
 }
 
 /// Who ended a connection.
@@ -98,6 +120,8 @@ enum ClosedBy {
     /// The server, with nothing left to send or to read.
     Idle,
     Server,
+    /// Another node, which ends only the clear text.
+    StartTls,
 }
 
 /// A round that is interrupted before a command that may wait.
@@ -161,6 +185,8 @@ impl<S: Socket> ClientConnection<S> {
         masters: &mut watch::Receiver<()>,
     ) -> io::Result<ControlFlow<ClosedBy, Interrupted>> {
         let client = Arc::clone(&self.session.client);
+        let mut may_start_tls =
+            interrupted.is_none() && !client.address.is_tls && !client.address.is_unix;
         loop {
             if interrupted.is_none()
                 && let Some(closed_by) = self.receive(&client, masters).await?
@@ -172,6 +198,12 @@ impl<S: Socket> ClientConnection<S> {
                     Some(round) => (round.at, round.parsed),
                     None => {
                         let parsed = self.parse();
+                        if may_start_tls && !self.pipeline.is_empty() {
+                            if start_tls::is_requested(&self.pipeline) {
+                                return Ok(Break(ClosedBy::StartTls));
+                            }
+                            may_start_tls = false;
+                        }
                         self.note_buffers()?;
                         (0, parsed)
                     }

@@ -14,6 +14,7 @@
 //! | `blocking`, `publish`, `upload` | blocking commands; Pub/Sub messages; large strings, sent in parts |
 //! | [`commands`] | the commands that touch only their connection |
 //! | `batch_stats`, `monitored` | counts the commands that have run; shows them to monitors |
+//! | `start_tls` | encrypts the connection of a node that joins |
 //! | [`closing`] | closes clients that are idle, or use too much memory |
 
 pub mod batch_stats;
@@ -37,6 +38,7 @@ mod reads;
 mod redirect;
 pub mod registered;
 pub mod runner;
+mod start_tls;
 mod transaction;
 mod unconfirmed;
 mod upload;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use base::config::{Settings, peers};
 use os::outbound::Outbound;
-use os::tls::Tls;
+use os::tls::{LinkEncryption, Tls};
 use resp::Frame;
 use storage::ids::StoreId;
 use storage::proto::store::{StoreAddress, StoreIdent};
@@ -68,6 +68,9 @@ impl From<JoinError> for anyhow::Error {
 /// an earlier attempt of this node.
 const ID_REFUSALS: [&str; 2] = ["was given before", "already: remove it first"];
 
+/// How the replies of a server begin that does not know [`joining::START_TLS`].
+const UNKNOWN_REQUEST: [&str; 2] = ["ERR unknown command", "NOAUTH"];
+
 /// Tries the addresses of `join` in turn until one answers. It is safe to repeat after a crash: a node at the same address gets the same
 /// id, as long as it has received nothing.
 pub(crate) fn ask(settings: &Settings, tls: &Tls) -> anyhow::Result<Joined> {
@@ -110,12 +113,17 @@ pub(super) fn connect(
 ) -> Result<Outbound<'static>, JoinError> {
     let address = peers::split_host_port(address);
     let address = address.ok_or(io::Error::from(io::ErrorKind::InvalidInput))?;
-    // Never fall back from TLS to a plain connection: that could reveal the password to anyone.
-    let encrypted = settings.tls.port != 0 && settings.tls.links();
-    let mut member = Outbound::connect(address, encrypted.then_some(tls), IO_TIMEOUT, &|| true)?;
+    let open = |tls| Outbound::connect(address, tls, IO_TIMEOUT, &|| true);
     let password = match settings.join_password.is_empty() {
         true => settings.requirepass.expose(),
         false => settings.join_password.expose(),
+    };
+    // Never fall back from TLS to a plain connection: that could reveal the password to anyone.
+    let mut member = if settings.tls.port != 0 && settings.tls.links() {
+        open(Some(tls))?
+    } else {
+        let is_required = !password.is_empty() && tls.required_encryption() != LinkEncryption::None;
+        open_encrypted(settings, is_required, || open(None))?
     };
     if settings.join_user.as_bytes() != base::acl::DEFAULT_USER {
         call(&mut member, &["AUTH", &settings.join_user, password])?;
@@ -123,6 +131,51 @@ pub(super) fn connect(
         call(&mut member, &["AUTH", password])?;
     }
     Ok(member)
+}
+
+/// Opens a connection that the cluster secret encrypts. It stays plain only if the member cannot do that, and it is not required.
+fn open_encrypted(
+    settings: &Settings,
+    is_required: bool,
+    open: impl Fn() -> io::Result<Outbound<'static>>,
+) -> Result<Outbound<'static>, JoinError> {
+    with_each_secret(settings, |secret| {
+        let mut member = open()?;
+        match member.call(&[joining::START_TLS])? {
+            Ok(_) => joining::encrypt(&mut member, secret)?.map_err(|text| refusal(&text))?,
+            Err(text) if !UNKNOWN_REQUEST.iter().any(|it| text.starts_with(it)) => {
+                return Err(refusal(&text));
+            }
+            // Another address may lead to a member that can.
+            Err(_) if is_required => {
+                return Err(JoinError::Now(anyhow::anyhow!(
+                    "that server cannot encrypt this connection, so the password was not sent. Name a member that runs TinyKV 0.14 or \
+                     later, or start this node with cluster-encryption no"
+                )));
+            }
+            Err(_) => {}
+        }
+        Ok(member)
+    })
+}
+
+/// Repeats an attempt until the member accepts its secret. During a rotation, the cluster may know only one of this node's secrets.
+fn with_each_secret<T>(
+    settings: &Settings,
+    mut attempt: impl FnMut(&[u8]) -> Result<T, JoinError>,
+) -> Result<T, JoinError> {
+    let secrets = settings.cluster_secrets();
+    let secrets = secrets.map_err(|error| JoinError::ForGood(anyhow::Error::msg(error)))?;
+    let mut refused = anyhow::anyhow!("no cluster-secret is set");
+    for secret in &secrets {
+        match attempt(secret.expose().as_bytes()) {
+            Err(JoinError::ForGood(error)) if error.to_string() == joining::WRONG_SECRET => {
+                refused = error
+            }
+            outcome => return outcome,
+        }
+    }
+    Err(JoinError::ForGood(refused))
 }
 
 fn ask_one(settings: &Settings, tls: &Tls, address: &str) -> Result<Joined, JoinError> {
@@ -199,25 +252,17 @@ fn add(
 ) -> Result<Frame, JoinError> {
     let id = id.to_string();
     let ask = ["RAFT.NODE", "ADD", &id, own];
-    let secrets = settings.cluster_secrets();
-    let secrets = secrets.map_err(|error| JoinError::ForGood(anyhow::Error::msg(error)))?;
-    let mut refused = anyhow::anyhow!("no cluster-secret is set");
-    for secret in &secrets {
-        let proof = joining::prove(secret.expose().as_bytes(), own);
+    with_each_secret(settings, |secret| {
+        let proof = joining::prove(secret, own);
         let proof = proof.map_err(|error| JoinError::ForGood(error.into()))?;
         match call(member, &[&ask[..], &["PROOF", &proof]].concat()) {
             // An old member does not know PROOF.
             Err(JoinError::ForGood(error)) if error.to_string().contains("syntax error") => {
-                return call(member, &ask);
+                call(member, &ask)
             }
-            // During a rotation of the secret, the cluster may know only another of this node's secrets.
-            Err(JoinError::ForGood(error)) if error.to_string().contains(joining::WRONG_SECRET) => {
-                refused = error;
-            }
-            reply => return reply,
+            reply => reply,
         }
-    }
-    Err(JoinError::ForGood(refused))
+    })
 }
 
 /// Sends a command and waits for its reply. A retry may help after an I/O error, or if the cluster is busy with an election or another
@@ -229,11 +274,14 @@ pub(super) fn call(member: &mut Outbound<'_>, args: &[&str]) -> Result<Frame, Jo
         Err(error) if error.is::<io::Error>() => return Err(JoinError::Now(error)),
         Err(error) => return Err(JoinError::ForGood(error)),
     };
-    let text = reply.as_str().unwrap_or_default();
-    Err(match is_passing(text) {
+    Err(refusal(reply.as_str().unwrap_or_default()))
+}
+
+fn refusal(text: &str) -> JoinError {
+    match is_passing(text) {
         true => JoinError::Now(anyhow::anyhow!("{text}")),
         false => JoinError::ForGood(anyhow::anyhow!("{text}")),
-    })
+    }
 }
 
 fn is_passing(text: &str) -> bool {
