@@ -126,7 +126,7 @@ spec:
             - name: TINYKV_STATEFULSET
               value: tinykv
             - {name: TINYKV_SELF_REPAIR, value: "yes"}
-            - {name: TINYKV_CLUSTER_ENCRYPTION, value: new}
+            - {name: TINYKV_CLUSTER_ENCRYPTION, value: "yes"}
             # The initial members. Never change the list after the first start. Further pods join by themselves.
             - name: TINYKV_HOSTS
               value: >-

@@ -50,8 +50,8 @@ auth:
   # Users and their rules, such as `shop: "~shop:* +@all -@dangerous"`. The Secret has their passwords.
   users: {}
 
-# Encrypts the links between nodes, without certificates. `new` does so on new volumes. Set true once all pods run version 0.13 or later.
-encryptNodes: new
+# Encrypts the links between nodes, without certificates.
+encryptNodes: true
 
 tls:
   # Serves TLS on port 6380.

@@ -113,8 +113,7 @@ spec:
               value: {{ $name }}
             {{- end }}
             - {name: TINYKV_SELF_REPAIR, value: "yes"}
-            {{- $encrypts := .Values.encryptNodes }}
-            - {name: TINYKV_CLUSTER_ENCRYPTION, value: {{ if kindIs "bool" $encrypts }}{{ ternary "yes" "no" $encrypts | quote }}{{ else }}new{{ end }}}
+            - {name: TINYKV_CLUSTER_ENCRYPTION, value: {{ ternary "no" "yes" (not .Values.encryptNodes) | quote }}}
             # The initial members. Never change the list after the first start. Further pods join by themselves.
             - name: TINYKV_HOSTS
               value: >-

@@ -177,8 +177,8 @@ def test_dollar_signs_survive_the_expansion_by_kubernetes(tmp_path: Path) -> Non
     assert "--backup-url=s3://a/$$$$b" in found["tinykv"]
 
 
-@pytest.mark.parametrize(("options", "value"), [([], "new"), (["--set=encryptNodes=true"], "yes"), (["--set=encryptNodes=false"], "no")])
-def test_links_are_encrypted_on_new_volumes_by_default(options: list[str], value: str) -> None:
+@pytest.mark.parametrize(("options", "value"), [([], "yes"), (["--set=encryptNodes=new"], "yes"), (["--set=encryptNodes=false"], "no")])
+def test_links_are_encrypted_by_default(options: list[str], value: str) -> None:
     assert {"name": "TINYKV_CLUSTER_ENCRYPTION", "value": value} in server(render(*options))["env"]
 
 

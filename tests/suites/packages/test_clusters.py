@@ -81,22 +81,14 @@ def test_a_container_with_a_truncated_log_repairs_itself(engine: Engine) -> None
     assert (volume / "damaged/kv").is_dir()
 
 
-def test_only_a_new_volume_turns_encryption_on(engine: Engine) -> None:
+def test_links_are_encrypted_unless_the_variable_declines(engine: Engine) -> None:
     cluster = Cluster(engine)
-    old, new, _ = cluster.nodes
-    cluster.check_data()
-    engine.stop(old)
-    for node in (old, new):
-        node.environment = node.environment | {"TINYKV_CLUSTER_ENCRYPTION": "new"}
-    cluster.start(old)
+    declining, other, _ = cluster.nodes
+    engine.stop(declining)
+    declining.environment = declining.environment | {"TINYKV_CLUSTER_ENCRYPTION": "no"}
+    cluster.start(declining)
     cluster.await_voters()
-    cluster.lose_volume(new)
-    cluster.start(new)
-    cluster.await_voters()
-    engine.stop(new)
-    cluster.start(new)
-    cluster.await_voters()
-    assert ["yes" in str(ask(node, "CONFIG", "GET", "cluster-encryption")) for node in (old, new)] == [False, True]
+    assert ["yes" in str(ask(node, "CONFIG", "GET", "cluster-encryption")) for node in (declining, other)] == [False, True]
     cluster.check_data()
 
 

@@ -1,5 +1,8 @@
 //! Nodes join, vote, hand over and leave as processes, under load, and nothing that was acknowledged is lost.
 
+mod joining;
+mod links;
+
 use std::path::Path;
 
 use rustix::process::Signal;

@@ -27,7 +27,7 @@ pub(super) fn open_page(node: &mut Server) -> u16 {
 }
 
 /// Waits until the node knows the user.
-fn figures(port: u16) -> Value {
+pub(super) fn figures(port: u16) -> Value {
     let request = "GET /page.json HTTP/1.0\r\nAuthorization: Basic d2F0Y2hlcjpzZWNyZXQ=\r\n\r\n";
     until("the page is shown", || {
         let answer = exchange(port, request);

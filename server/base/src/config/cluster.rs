@@ -64,11 +64,11 @@ pub(super) const ROWS: &[Directive] = &[
     .own(),
     Directive::new(
         "cluster-encryption",
-        "no",
+        "yes",
         bool_of!(tls.cluster_encryption),
         "Encrypts the connections between nodes with TLS 1.3, and rejects unencrypted ones. The cluster secret authenticates them, so \
-         no certificates are needed. A node encrypts its connections to every node that requires it, even if its own value is `no`. You \
-         can therefore change the value to `yes` in a rolling restart, once all nodes run version 0.13 or later.",
+         no certificates are needed. `no` saves CPU time on a trusted network. A connection is unencrypted only if both of its nodes \
+         have `no`, so you can change the value in a rolling restart.",
     )
     .own(),
     Directive::new(

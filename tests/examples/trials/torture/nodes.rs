@@ -148,6 +148,7 @@ impl Nodes {
         ];
         let named = named.into_iter();
         options.extend(named.flat_map(|(name, value)| [name.to_owned(), value]));
+        options.extend(self.network.options().iter().map(ToString::to_string));
         options.extend_from_slice(&self.options);
         self.places.push(Place {
             port: ports.client,

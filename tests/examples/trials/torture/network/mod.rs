@@ -47,6 +47,14 @@ impl Network {
         }
     }
 
+    /// The options that its nodes need.
+    pub(crate) fn options(&self) -> &'static [&'static str] {
+        match self {
+            Self::Proxies(_) => &Proxies::OPTIONS,
+            Self::Direct | Self::Namespaces(_) => &[],
+        }
+    }
+
     /// Where the node at `place` listens, and other nodes find it.
     pub(crate) fn host(&self, place: usize) -> IpAddr {
         match self {
