@@ -213,10 +213,20 @@ pub(crate) fn reserve_rewrite_of(txn: &mut Txn<'_>, key: &[u8]) -> CommandResult
 
 /// The length of the value at `key`, if it is flat. Otherwise 0.
 pub(crate) fn flat_bytes_at(txn: &Txn<'_>, key: &[u8]) -> storage::Result<usize> {
+    Ok(of_head(txn, key, |it| it.flat_bytes())?.unwrap_or(0))
+}
+
+/// Measures the value at `key`, if there is one, without its elements. This counts as no lookup.
+#[inline]
+fn of_head<T>(
+    txn: &Txn<'_>,
+    key: &[u8],
+    measure: impl FnOnce(Object<'_>) -> T,
+) -> storage::Result<Option<T>> {
     let view = txn.view();
-    let bytes = view.head(key)?.map_or(0, |it| it.flat_bytes());
+    let measured = view.head(key)?.map(measure);
     view.forget_lookups();
-    Ok(bytes)
+    Ok(measured)
 }
 
 /// Reserves the memory for rewriting the small collections and HyperLogLogs that a write may change. One command changes few of them, so
@@ -265,10 +275,7 @@ pub fn reserve_undo(txn: &mut Txn<'_>, command: &DataCommand, args: &[&[u8]]) ->
     let Some(key) = args.get(1).filter(|_| txn.level() >= UNDONE_AT_LIMITS) else {
         return Ok(());
     };
-    let view = txn.view();
-    let elements = view.head(key)?.and_then(|it| it.large_len());
-    view.forget_lookups();
-    match elements {
+    match of_head(txn, key, |it| it.large_len())?.flatten() {
         Some(count) => reserve_in(txn, key, node_bytes.min(count * ENTRY_BYTES), most_bytes),
         None => Ok(()),
     }
