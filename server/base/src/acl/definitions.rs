@@ -5,6 +5,9 @@
 //!
 //! Operators make the same edit on every node, and restart the nodes at different times. In between, access may be revoked again. So the
 //! users carry [`Marks`] of the edits that were applied, and a node skips an edit that another node has applied since it last loaded its files.
+//!
+//! Operators also change a user by a command, and then copy that into the files. So a command marks the definitions and passwords that it
+//! replaces, and an edit does not bring those back.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -71,6 +74,21 @@ fn parse_hash(digits: &str) -> Option<Option<PasswordHash>> {
 
 fn digest(definition: &[u8]) -> String {
     hex::encode(&Sha256::digest(definition)[..16])
+}
+
+/// What the mark of a revoked password is made of.
+fn login(user: &User, password: &PasswordHash) -> Vec<u8> {
+    [password.as_bytes(), user.name()].concat()
+}
+
+/// The passwords that `user` has, and `other` lacks.
+fn further_passwords<'u>(
+    user: &'u User,
+    other: Option<&'u Arc<User>>,
+) -> impl Iterator<Item = &'u PasswordHash> {
+    let known = other.and_then(|it| it.passwords()).unwrap_or_default();
+    let own = user.passwords().unwrap_or_default();
+    own.iter().filter(move |it| !known.contains(it))
 }
 
 /// The users and the `requirepass` in a node's files.
@@ -195,7 +213,11 @@ impl Users {
             }
         }
         for user in edited(&before.users, &now.users).filter(|it| is_new(&it.describe())) {
-            self.merge(before.users.get(user.name()), user);
+            let former = before.users.get(user.name());
+            match further_passwords(user, former).all(|it| is_new(&login(user, it))) {
+                true => self.merge(former, user),
+                false => self.merge_outdated(former, user),
+            }
             if is_cluster {
                 self.mark_edit(&user.describe());
             }
@@ -232,6 +254,34 @@ impl Users {
             _ => self.stamped(now.clone()),
         };
         self.insert(user);
+    }
+
+    /// Applies an edit that adds a password which was revoked since. The edit may only take passwords away.
+    fn merge_outdated(&mut self, before: Option<&Arc<User>>, now: &Arc<User>) {
+        let Some((before, in_force)) = before.zip(self.get(now.name())) else {
+            return;
+        };
+        let removed = Vec::from_iter(further_passwords(before, Some(now)));
+        let mut user = in_force.with_edit(before, now);
+        user.passwords.clone_from(&in_force.passwords);
+        if let Some(passwords) = &mut user.passwords {
+            passwords.retain(|it| !removed.contains(&it));
+        }
+        self.insert(user);
+    }
+
+    /// Records the definitions and passwords of `before` that this change has replaced.
+    pub fn mark_replaced(&mut self, before: &Self) {
+        for name in self.changed_since(before) {
+            let Some(replaced) = before.get(&name) else {
+                continue;
+            };
+            let revoked = further_passwords(replaced, self.get(&name));
+            let logins = Vec::from_iter(revoked.map(|it| login(replaced, it)));
+            for definition in logins.into_iter().chain([replaced.describe()]) {
+                self.mark_edit(&definition);
+            }
+        }
     }
 
     /// Records that this change applies the edits from `before` to `now`, so that no other node applies them later.

@@ -152,6 +152,12 @@ impl Users {
         StoredUsers::of_changes(before.version, self.version, lines)
     }
 
+    /// The names of the users that differ from those in `before`.
+    pub(super) fn changed_since(&self, before: &Self) -> Vec<Bytes> {
+        let changes = self.by_name.changes_since(&before.by_name);
+        changes.map(|(name, _)| name.clone()).collect()
+    }
+
     /// The users that a table adds or may have changed.
     pub fn named_in<'a>(&'a self, stored: &'a StoredUsers) -> impl Iterator<Item = &'a Arc<User>> {
         stored.lines().filter_map(|(name, _)| self.get(name))

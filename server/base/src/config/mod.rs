@@ -296,8 +296,11 @@ fn changed(old: &Settings, values: &[(&Directive, String)]) -> Result<Settings, 
             return Err(refused(row, NEEDS_RESTART.to_owned()));
         }
     }
-    if let Some((row, _)) = values.first() {
-        new.check().map_err(|reason| refused(row, reason))?;
+    if let Some(first) = values.first() {
+        new.check().map_err(|reason| {
+            let named = values.iter().find(|(row, _)| reason.contains(row.name));
+            refused(named.unwrap_or(first).0, reason)
+        })?;
     }
     Ok(new)
 }

@@ -159,7 +159,11 @@ impl World {
                     _ => (vec![], None),
                 };
                 value.extend_from_slice(&more);
-                let content = Content::String(value, Encoding::Raw);
+                let encoding = match value.len() > Limits::default().string_max_edited_bytes {
+                    true => Encoding::Chunks,
+                    false => Encoding::Raw,
+                };
+                let content = Content::String(value, encoding);
                 let item = Item {
                     content,
                     expire_at_ms,

@@ -115,3 +115,34 @@ fn the_requirepass_of_the_cluster_overrides_that_of_a_node() {
     alone.set_requirepass("new", false);
     assert_eq!(alone, Users::default());
 }
+
+#[test]
+fn an_edit_brings_back_nothing_that_a_later_command_has_revoked() {
+    let old = files("a on >1 +get; b on >1 +get; c on >1 +get", "");
+    // The first two follow commands, and the others do so roughly.
+    let new = "a on >2 +get; b on >1 +get +set; c on >2 +ping; d on >1 +get; e on >1 +ping";
+    let (new, users) = (files(new, ""), &mut seeded(&old));
+    for (name, rules) in [("a", "<1 >2"), ("b", "+set"), ("c", ">2")] {
+        set(users, name, rules);
+    }
+    for name in ["d", "e"] {
+        set(users, name, "on >1 +get");
+    }
+    let mut revoked = users.clone();
+    for (name, rules) in [("a", "<2 >3"), ("b", "-set"), ("c", "<2 >3")] {
+        set(&mut revoked, name, rules);
+    }
+    commit(users, |users| {
+        let before = users.clone();
+        users.replace_all(&revoked);
+        assert!(users.remove(b"d") && users.remove(b"e"));
+        users.mark_replaced(&before);
+    });
+    restart(users, &old, &new);
+    assert!(accepts(users, "", "a", "3") && !accepts(users, "", "a", "2"));
+    assert!(users.get(b"d").is_none() && users.get(b"e").is_none());
+    assert_eq!(users.get(b"b"), revoked.get(b"b"));
+    // What the edit takes away does apply.
+    let logins = ["1", "2", "3"].map(|password| accepts(users, "", "c", password));
+    assert_eq!(logins, [false, false, true]);
+}

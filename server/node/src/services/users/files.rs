@@ -45,6 +45,13 @@ fn is_cluster(shared: &Shared) -> bool {
     shared.store.transport().is_some()
 }
 
+/// Whether the nodes of a cluster define users in their files, as this one does. Otherwise changes need no marks, each of which
+/// replicates all users.
+pub(super) fn may_be_edited(shared: &Shared) -> bool {
+    let settings = shared.store.config.load();
+    is_cluster(shared) && (!settings.aclfile.is_empty() || settings.users != Users::default())
+}
+
 /// Applies the edits since the last start. Returns what was loaded then, if that is known. It may never return.
 pub(super) async fn apply_edits(shared: &Shared) -> Option<Definitions> {
     let (settings, directory) = (shared.store.config.snapshot(), &shared.store.users);

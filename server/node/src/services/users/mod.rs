@@ -360,6 +360,9 @@ pub async fn change<T>(
         if is_bounded(shared) {
             users.check_limits(&before)?;
         }
+        if files::may_be_edited(shared) {
+            users.mark_replaced(&before);
+        }
         Ok(result)
     };
     change_without_limits(shared, checked).await
