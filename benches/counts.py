@@ -21,6 +21,7 @@ from comparison.servers import Server, until
 from comparison.session import Session, arguments, positive, start
 from comparison.tables import print_head, print_row
 from comparison.wire import Client, encode
+from comparison.workloads import MEMORY_ONLY, WITHOUT_SYNC
 
 KEYS = 1_000
 # With --cold, memory holds less than half of these keys. The commands name the oldest ones, each once.
@@ -110,7 +111,7 @@ def print_counts(session: Session, contender: Contender, profiles: Path, given: 
     wrapper = (str(find_program("valgrind")), *options, "--instr-atstart=no", f"--callgrind-out-file={profile}")
     # Under callgrind every command would be slow enough for the slow log.
     directives = ("--slowlog-log-slower-than", "100000000", "--enable-debug-command", "local")
-    mode = ("--memory-only", "yes") if given.memory_only and contender.is_tinykv else ()
+    mode = (*WITHOUT_SYNC, *MEMORY_ONLY) if given.memory_only and contender.is_tinykv else ()
     launched = session.launcher.single(replace(contender, wrapper=wrapper), *directives, *mode)
     with launched as group, ExitStack() as stack:
         clients = [stack.enter_context(group.leader.connect()) for _ in range(CLIENTS)]

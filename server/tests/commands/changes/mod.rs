@@ -98,11 +98,13 @@ fn check_costs(mut replica: Replica, mut change: impl FnMut() -> Vec<Arguments>)
     assert!(!submit(&mut replica, request(&[script(&change())])).is_error());
     replica.cool();
     let (kind, data_bytes) = kind_and_bytes(&replica);
+    // Now and then, a value that grows doubles its table of chunks, nodes or pages.
+    let most_allocated = SMALL_BYTES + data_bytes / 64;
 
     let call = request(&[script(&change())]);
     let (reply, bytes) = peak_of(|| submit(&mut replica, call));
     assert!(!reply.is_error(), "{reply:?}");
-    assert!(bytes < SMALL_BYTES, "a script allocates {bytes} bytes");
+    assert!(bytes < most_allocated, "a script allocates {bytes} bytes");
 
     let cost = run_across_regions(&mut replica, &change());
     // A JSON command needs the whole document, in every mode.
@@ -111,17 +113,17 @@ fn check_costs(mut replica: Replica, mut change: impl FnMut() -> Vec<Arguments>)
         cost.read < SMALL_BYTES + needed
             && cost.allocated_by_run < PRIVATE_BYTES + 3 * needed
             && cost.change_set < SMALL_BYTES
-            && cost.allocated_by_release < SMALL_BYTES + needed / 16,
+            && cost.allocated_by_release < most_allocated + needed / 16,
         "{cost:?}"
     );
 
     let resync = Resync::begin(&mut replica);
     let commands = change();
     let ((), bytes) = peak_of(|| must_work(&mut replica, &commands));
-    assert!(bytes < SMALL_BYTES, "a resync keeps {bytes} bytes");
+    assert!(bytes < most_allocated, "a resync keeps {bytes} bytes");
     let bytes = run_across_regions(&mut replica, &change()).allocated_by_release;
     assert!(
-        bytes < SMALL_BYTES + needed / 16,
+        bytes < most_allocated + needed / 16,
         "a resync keeps {bytes} bytes of a change set"
     );
     resync.finish(&replica);
