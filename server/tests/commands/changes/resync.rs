@@ -29,10 +29,10 @@ pub(super) struct Resync {
 impl Resync {
     pub(super) fn begin(replica: &mut Replica) -> Self {
         replica.cool();
-        while !replica.machine.change().may_capture() {
-            replica.advance_checkpoint();
-        }
         let mut dataset = replica.machine.change();
+        while let Some(cleanup) = dataset.next_cleanup() {
+            dataset.cleanup_done(cleanup.run(&*replica.engine).unwrap());
+        }
         Self {
             capture: dataset.capture(4096).unwrap(),
             digest: dataset.digest().unwrap(),
