@@ -74,7 +74,7 @@ pub(super) const TYPES: [[&str; 3]; 17] = [
         "TOPK.ADD k a|TOPK.INCRBY k b 50",
     ],
     [
-        "TDIGEST.CREATE k COMPRESSION N0",
+        "TDIGEST.CREATE k COMPRESSION C0",
         "TDIGEST.ADD*8 k %&",
         "TDIGEST.ADD k 5|TDIGEST.RESET k",
     ],
@@ -102,6 +102,8 @@ pub(super) const ENDINGS: [&str; 5] = [
 pub(super) fn commands(text: &str, kilobytes: usize, nth: usize) -> Vec<Arguments> {
     let command = |text: &str| {
         let text = text.replace(" N0", &format!(" {kilobytes}0"));
+        // The highest compression of a t-digest is 100,000.
+        let text = text.replace(" C0", &format!(" {}0", kilobytes.min(10_000)));
         let text = text
             .replace('%', &nth.to_string())
             .replace('#', &"e".repeat(if kilobytes == 1 { 100 } else { 1000 }));

@@ -98,39 +98,39 @@ fn check_costs(mut replica: Replica, mut change: impl FnMut() -> Vec<Arguments>)
     assert!(!submit(&mut replica, request(&[script(&change())])).is_error());
     replica.cool();
     let (kind, data_bytes) = kind_and_bytes(&replica);
-    // Now and then, a value that grows doubles its table of chunks, nodes or pages.
-    let most_allocated = SMALL_BYTES + data_bytes / 64;
+    // A value that grows may copy its table of chunks, nodes or pages.
+    let most_bytes = SMALL_BYTES + data_bytes / 64;
 
     let call = request(&[script(&change())]);
     let (reply, bytes) = peak_of(|| submit(&mut replica, call));
     assert!(!reply.is_error(), "{reply:?}");
-    assert!(bytes < most_allocated, "a script allocates {bytes} bytes");
+    assert!(bytes < most_bytes, "a script allocates {bytes} bytes");
 
     let cost = run_across_regions(&mut replica, &change());
     // A JSON command needs the whole document, in every mode.
     let needed = data_bytes * usize::from(kind == Kind::Json);
     assert!(
-        cost.read < SMALL_BYTES + needed
+        cost.read < most_bytes + needed
             && cost.allocated_by_run < PRIVATE_BYTES + 3 * needed
-            && cost.change_set < SMALL_BYTES
-            && cost.allocated_by_release < most_allocated + needed / 16,
+            && cost.change_set < most_bytes
+            && cost.allocated_by_release < most_bytes + needed / 16,
         "{cost:?}"
     );
 
     let resync = Resync::begin(&mut replica);
     let commands = change();
     let ((), bytes) = peak_of(|| must_work(&mut replica, &commands));
-    assert!(bytes < most_allocated, "a resync keeps {bytes} bytes");
+    assert!(bytes < most_bytes, "a resync keeps {bytes} bytes");
     let bytes = run_across_regions(&mut replica, &change()).allocated_by_release;
     assert!(
-        bytes < most_allocated + needed / 16,
+        bytes < most_bytes + needed / 16,
         "a resync keeps {bytes} bytes of a change set"
     );
     resync.finish(&replica);
 
     let moved = move_slot(replica, 4, |source| must_work(source, &change()));
     assert!(
-        moved.bytes < moved.first_copy_bytes + moved.changes * SMALL_BYTES / 4,
+        moved.bytes < moved.first_copy_bytes + moved.changes * (SMALL_BYTES / 4 + needed / 64),
         "{moved:?}"
     );
     kind

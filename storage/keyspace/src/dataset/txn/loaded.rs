@@ -122,8 +122,10 @@ impl Txn<'_> {
     fn drop_private(&mut self) {
         let most_bytes = (self.limits.command_max_bytes / PRIVATE_PARTS) as u64;
         let loaded = self.dataset.private.as_mut().map(|it| &mut it.loaded);
-        if let Some(loaded) = loaded.filter(|it| it.bytes > most_bytes) {
-            let keys = std::mem::take(loaded).keys;
+        if let Some(loaded) = loaded.filter(|it| it.bytes > most_bytes && it.keys.len() > 1) {
+            // The newest stays until the next time, because further commands often use it.
+            let mut keys = std::mem::take(loaded).keys;
+            loaded.keys.extend(keys.pop());
             self.prepare_drop();
             self.drop_keys(keys);
             self.free_discarded();
