@@ -329,7 +329,8 @@ impl Node {
             kv,
             answers: Arc::default(),
         };
-        node.peer.start(&node.machine, Now::read());
+        node.peer
+            .start(&node.machine, Arc::default(), None, Now::read());
         node.run();
         assert!(
             node.peer.is_leader_and_applied(),

@@ -68,6 +68,26 @@ const MAY_USE: &[(&str, &[(&str, &str)])] = &[
         ],
     ),
     (
+        "server/raftstore",
+        &[
+            (
+                "store",
+                "log_writer peer apply config shared time queue threads logger fatal error",
+            ),
+            ("log_writer", "peer"),
+            ("peer", "apply config shared time logger fatal error"),
+            ("apply", "config time queue threads fatal error"),
+            ("config", "shared"),
+            ("shared", "time"),
+            ("time", ""),
+            ("queue", ""),
+            ("threads", "logger"),
+            ("logger", ""),
+            ("fatal", ""),
+            ("error", ""),
+        ],
+    ),
+    (
         "server/base",
         &[
             ("session", "notify acl"),
@@ -291,9 +311,8 @@ fn dependencies_point_one_way() {
             if ["lib.rs", "main.rs"].contains(&file) || file.ends_with("tests.rs") {
                 continue;
             }
-            let row = folders
-                .iter()
-                .find(|(folder, _)| file.starts_with(&format!("{folder}/")));
+            let module = file.split(['/', '.']).next();
+            let row = folders.iter().find(|(folder, _)| Some(*folder) == module);
             let (folder, may_use) =
                 row.unwrap_or_else(|| panic!("{name} lies in no folder of MAY_USE"));
             let is_folder = |used: &&str| folders.iter().any(|(it, _)| it == used);
@@ -305,14 +324,35 @@ fn dependencies_point_one_way() {
     }
 }
 
+/// A name that `lib.rs` exports would hide its module from [`dependencies_point_one_way`].
 #[test]
-fn nothing_in_the_raft_core_imports_the_store_that_drives_it() {
+fn the_raft_core_imports_each_name_from_its_module() {
+    let row = MAY_USE.iter().find(|(it, _)| *it == "server/raftstore");
+    let (member, modules) = row.expect("a row");
     for (name, text) in all() {
-        let file = name.strip_prefix("server/raftstore/src/");
-        if file.is_some_and(|it| !it.starts_with("store/") && it != "lib.rs") {
-            assert!(!used_by(&text).contains(&"store"), "{name} uses store");
+        if name.starts_with(member) && !name.ends_with("tests.rs") {
+            for used in used_by(&text) {
+                let is_module = modules.iter().any(|(it, _)| *it == used);
+                assert!(is_module, "{name} uses crate::{used}");
+            }
         }
     }
+}
+
+#[test]
+fn only_its_own_module_reaches_into_a_peer() {
+    const PEER: &str = "server/raftstore/src/peer/";
+    for (name, text) in all() {
+        if name.starts_with("server/raftstore/") && !name.starts_with(PEER) {
+            assert!(!text.contains("\nimpl Peer {"), "{name} extends Peer");
+        }
+    }
+    let text = fs::read_to_string(root().join(PEER).join("mod.rs")).expect("text");
+    let (_, rest) = text.split_once("pub struct Peer {\n").expect("a Peer");
+    let lines = rest.lines().take_while(|line| *line != "}").map(str::trim);
+    let fields: Vec<_> = lines.filter(|line| !line.starts_with("//")).collect();
+    let public = fields.iter().find(|field| field.starts_with("pub"));
+    assert_eq!(public, None, "the fields of Peer are private");
 }
 
 #[test]

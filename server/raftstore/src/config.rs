@@ -7,18 +7,14 @@ use std::time::Duration;
 use keyspace::types::Limits;
 use parking_lot::RwLock;
 use storage::engine::reserve::Reserve;
-use storage::ids::{LogIndex, PeerId, RegionId, StoreId};
+use storage::ids::{PeerId, RegionId, StoreId};
 use storage::level::Level;
 use storage::proto::command as pb;
 
-use crate::election::MAX_GROWTH;
-use crate::election::priority::SharedPriority;
-use crate::flow_control::{MAX_APPEND_BYTES, MAX_COMMITTED_BYTES, MAX_UNCOMMITTED_BYTES};
-use crate::membership::identity::SharedIdentity;
-use crate::peer::compact::LogPin;
-use crate::peer::lease::{LEASE_MARGIN_PERCENT, ReadLeases};
-use crate::peer::levels::UpgradeHold;
-use crate::peer::mix;
+use crate::shared::directives::{SharedPriority, UpgradeHold};
+use crate::shared::identity::SharedIdentity;
+use crate::shared::lease::{LEASE_MARGIN_PERCENT, ReadLeases};
+use crate::shared::log_pin::LogPin;
 
 /// An idle leader sends a heartbeat at least once in this many heartbeat intervals.
 const REST_BEATS: usize = 3;
@@ -191,40 +187,9 @@ impl PeerConfig {
         beats.clamp(1, REST_BEATS) * self.heartbeat_ticks
     }
 
-    /// A pseudo-random number that differs for every term and attempt. It comes from the seed, not from the thread's randomness, so that a
-    /// simulation is repeatable.
-    pub(crate) fn draw(&self, term: u64, elections: u64) -> u64 {
-        let own = self.seed ^ self.peer.get().rotate_left(32);
-        mix(mix(own ^ term) ^ elections)
-    }
-
     /// Converts microseconds to ticks, rounded up.
     pub(crate) fn ticks_of_us(&self, us: u64) -> usize {
         us.div_ceil(self.tick_ms * 1_000) as usize
-    }
-
-    /// The `raft` crate's own configuration.
-    pub(crate) fn raft(&self, applied: LogIndex) -> raft::Config {
-        raft::Config {
-            id: self.peer.get(),
-            election_tick: self.loyalty_ticks,
-            // The timeout that the Peer draws replaces the one that Raft draws.
-            max_election_tick: 2 * MAX_GROWTH * self.election_ticks,
-            heartbeat_tick: self.rest_ticks(),
-            applied: applied.get(),
-            max_size_per_msg: MAX_APPEND_BYTES,
-            // `flow_control::window` replaces this limit.
-            max_inflight_msgs: 1,
-            check_quorum: true,
-            pre_vote: true,
-            read_only_option: raft::ReadOnlyOption::Safe,
-            max_uncommitted_size: MAX_UNCOMMITTED_BYTES,
-            max_committed_size_per_ready: MAX_COMMITTED_BYTES,
-            // A follower learns of a commit from the next append or heartbeat. A separate message and response for each group commit would
-            // be half of all messages.
-            skip_bcast_commit: true,
-            ..raft::Config::default()
-        }
     }
 }
 

@@ -7,18 +7,15 @@
 //!
 //! | Module | Contents |
 //! |---|---|
-//! | `peer` | The Peer: proposals, reads, the leader lease, Ready handling, heartbeats and log compaction |
-//! | `election` | Leader election: timeouts, the policy for who should lead, and voters that may have lost the tail of their log |
-//! | `membership` | The bootstrap of a cluster, its identity, and later membership changes |
-//! | `flow_control` | When proposals become entries, and when entries are sent: windows, pacing and backpressure |
-//! | `catch_up` | Lagging members and their snapshots |
-//! | `memory_only` | Memory-only mode: when keys are not written to disk, and how a Peer recovers keys that it has lost |
-//! | `time` | Clocks, the Region's logical time, and the search for expired keys |
-//! | `apply` | The apply worker, which executes entries, makes checkpoints and keeps memory within its limit |
-//! | `log_writer` | The log writer, which commits the staged changes of all Peers with one write and one fsync |
 //! | `store` | The [`EventLoop`], which drives all Peers, and the store thread, which runs it |
+//! | `log_writer` | The log writer, which commits the staged changes of all Peers with one write and one fsync |
+//! | `peer` | The Peer: proposals, reads, Ready handling, elections, membership, flow control, catching up and memory-only mode |
+//! | `apply` | The apply worker, which executes entries, makes checkpoints and keeps memory within its limit |
+//! | `config` | The timing and limits of a Peer |
+//! | `shared` | Values that Peers share with other threads: the leader lease, the cluster's identity, and directives |
+//! | `time` | Clocks, the Region's logical time, and the search for expired keys |
 //!
-//! `store` drives the other modules, and none of them imports it.
+//! A module imports only those below it in the table. `tests/tests/layout.rs` checks this.
 //!
 //! # The life of a write
 //!
@@ -78,48 +75,47 @@
 //! (`flow_control`). A snapshot transfer continues across an election (`transfer`).
 
 mod apply;
-mod catch_up;
 mod config;
-mod election;
 mod error;
 mod fatal;
-mod flow_control;
 mod log_writer;
 mod logger;
-mod membership;
-mod memory_only;
 mod peer;
 mod queue;
-mod status;
+mod shared;
 mod store;
 mod threads;
 mod time;
 
 pub use apply::link::{ApplyMessage, ApplyReport, WorkerLink};
-pub use apply::{Applied, ApplyTask, Callback, CommittedEntry, OpenDataset, ReadCallback};
-pub use catch_up::{CatchUpStage, CatchingUp};
+pub use apply::{
+    Applied, ApplyTask, Callback, CommittedEntry, Configuration, OpenDataset, ReadCallback,
+};
 pub use config::{PeerConfig, SharedLimits, StoreOptions};
-pub use election::boot;
-pub use election::disk::DiskRoom;
-pub use election::priority::SharedPriority;
 pub use error::{Error, Result};
 pub use fatal::{fatal, on_damage, refuse_to_serve};
-pub use log_writer::{GroupCommit, LogWriter, WriteOutcome};
+pub use log_writer::{GroupCommit, LogWriter};
 pub use logger::region_span;
-pub use membership::bootstrap::{BootstrapGate, BootstrapWait, first_descriptor};
-pub use membership::identity::SharedIdentity;
-pub use membership::{Configuration, Member, Members};
 pub use peer::Peer;
-pub use peer::compact::LogPin;
+pub use peer::catch_up::{CatchUpStage, CatchingUp};
+pub use peer::clocks::ClockApart;
 pub use peer::cut;
-pub use peer::lease::{Lease, ReadLeases};
-pub use peer::levels::UpgradeHold;
+pub use peer::election::boot;
+pub use peer::election::disk::DiskRoom;
+pub use peer::membership::bootstrap::first_descriptor;
+pub use peer::membership::{Member, Members};
 pub use peer::parked::{HELD_TOO_LONG, LONGEST_WAIT_FOR_HOLD};
+pub use peer::persist::WriteOutcome;
 pub use peer::propose::{Proposal, Upkeep};
 pub use peer::read::Barrier;
 pub use peer::ready::Outbox;
+pub use peer::status::{Leadership, PeerProgress, Role, Status};
 pub use peer::step::StepResult;
-pub use status::{Leadership, PeerProgress, Role, Status};
+pub use shared::directives::{SharedPriority, UpgradeHold};
+pub use shared::gate::{BootstrapGate, BootstrapWait};
+pub use shared::identity::SharedIdentity;
+pub use shared::lease::{Lease, ReadLeases};
+pub use shared::log_pin::LogPin;
 pub use store::driver::{DriverOptions, RegionLinks};
 pub use store::event_loop::EventLoop;
 pub use store::host::{DiskJob, FreeSpace, Host};
@@ -127,5 +123,4 @@ pub use store::router::{GatheredProposals, RaftRouter};
 pub use store::{RegionThreads, StoreThread, StoreTransport};
 pub use time::LogicalTime;
 pub use time::clock;
-pub use time::clocks::ClockApart;
 pub use time::expiry::EXPIRE_ROUNDS_PER_SECOND;

@@ -10,8 +10,9 @@ use storage::engine::Engine;
 use storage::ids::RegionId;
 use storage::peer_storage::{LARGE_ENTRY_BYTES, LogWrite};
 
-use crate::flow_control::large::BYTES_PER_MS;
 use crate::peer::Peer;
+use crate::peer::flow_control::large::BYTES_PER_MS;
+use crate::peer::persist::{RETRY_NS, WriteOutcome};
 
 /// A disk is *slow* if [`SLOW_COMMITS`] commits in a row take this long. Raft then goes on while the log is written. On a faster disk, the
 /// thread switches would cost more than they gain.
@@ -19,9 +20,6 @@ const SLOW_COMMIT_NS: u64 = 700_000;
 
 /// An average would not do: on a busy machine, some commits of a fast disk take milliseconds.
 const SLOW_COMMITS: u64 = 12;
-
-/// The interval between retries while the disk is full.
-pub(crate) const RETRY_NS: u64 = 100_000_000;
 
 /// The writes of all Peers that share one commit.
 #[derive(Clone)]
@@ -36,24 +34,6 @@ impl GroupCommit {
     pub fn run(&self, raft: &dyn Engine) -> storage::Result<bool> {
         LogWrite::commit_all(&self.writes, raft)
     }
-}
-
-/// How a [`GroupCommit`] has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WriteOutcome {
-    /// The engine has all its writes.
-    Written {
-        /// They are durable, and so are all earlier writes.
-        is_synced: bool,
-        /// The commit was so large that its duration says nothing about the disk's latency.
-        is_large: bool,
-        /// The disk is so slow that Raft goes on during commits.
-        is_disk_slow: bool,
-        /// Its duration.
-        took_ns: u64,
-    },
-    /// The disk is full. The writes stay in flight, and are retried.
-    NoRoom,
 }
 
 /// The commit that is in flight.

@@ -9,6 +9,7 @@ pub(crate) mod loader;
 pub(crate) mod memory_budget;
 pub(crate) mod read_ahead;
 mod task;
+pub(crate) mod timeline;
 mod warm_up;
 
 use std::collections::VecDeque;
@@ -28,8 +29,8 @@ use storage::peer_storage::InstallStep;
 use storage::snapshot::ValueSink;
 use storage::sum::SumShare;
 
-pub(crate) use self::task::bind_resp_term;
-pub use self::task::{Applied, ApplyTask, Callback, CommittedEntry, ReadCallback};
+pub use self::task::{Applied, ApplyTask, Callback, CommittedEntry, Configuration, ReadCallback};
+pub(crate) use self::task::{bind_resp_term, membership_response};
 use crate::apply::budget::RegionBudget;
 use crate::apply::checkpoint::CheckpointJob;
 use crate::apply::idle::{IdleWatch, IdleWork};

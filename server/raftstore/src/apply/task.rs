@@ -5,14 +5,15 @@ use std::time::Duration;
 use keyspace::dataset::{Checked, Dataset};
 use raft::eraftpb::Entry;
 use state_machine::Machine;
-use storage::ids::{LogIndex, Term};
+use storage::ids::{LogIndex, StoreId, Term};
 use storage::level::Level;
 use storage::peer_storage::is_stub;
 use storage::proto::command::{RaftCmdRequest, RaftCmdResponse, ResponseHeader};
+use storage::proto::raft::ConfState;
+use storage::proto::store::Region;
 
+use crate::apply::timeline::Timeline;
 use crate::error::{Error, Result};
-use crate::membership::{self, Configuration};
-use crate::peer::timeline::Timeline;
 use crate::time::clock::monotonic_ns;
 
 /// Receives the outcome of a proposal, exactly once. It must not block: it runs on the store thread or the thread that applies the entry.
@@ -20,6 +21,17 @@ pub type Callback = Box<dyn FnOnce(Result<RaftCmdResponse>) + Send>;
 
 /// Called exactly once, when a read may run or has failed. It runs on the store thread, so it must not block.
 pub type ReadCallback = Box<dyn FnOnce(Result<()>) + Send>;
+
+/// The configuration after a committed membership change.
+#[derive(Clone, Debug)]
+pub struct Configuration {
+    /// Raft's part.
+    pub conf_state: ConfState,
+    /// Members and their addresses.
+    pub region: Region,
+    /// The first node that the change names, for the response.
+    pub store: StoreId,
+}
 
 /// A committed entry, with the callbacks that wait for it on this node.
 pub struct CommittedEntry {
@@ -82,7 +94,7 @@ impl CommittedEntry {
             Some(change) => {
                 dataset.configure(index, term, change.conf_state, change.region);
                 machine.note_shard(dataset);
-                (0..asked).for_each(|_| answer(membership::answer(change.store)));
+                (0..asked).for_each(|_| answer(membership_response(change.store)));
             }
             // An earlier leadership's proposal may come back after this replica has lost its keys.
             None if is_stub(&entry) || (dataset.is_witness() && asked > 0) => {
@@ -197,6 +209,14 @@ impl ApplyTask {
             applied = Some(entry.execute(decoded.as_ref(), &mut dataset, machine)?);
         }
         Ok(Ok(applied))
+    }
+}
+
+/// The response to a membership change.
+pub(crate) fn membership_response(store: StoreId) -> RaftCmdResponse {
+    RaftCmdResponse {
+        store_id: store.get(),
+        ..RaftCmdResponse::default()
     }
 }
 

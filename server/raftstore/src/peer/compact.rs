@@ -1,11 +1,8 @@
 //! Truncates the log up to a durable checkpoint.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-
 use storage::ids::LogIndex;
 
-use crate::election::disk::DiskRoom;
+use crate::peer::election::disk::DiskRoom;
 use crate::peer::{Peer, store_of};
 
 /// The log may grow to this multiple of `log_retention_bytes` for a member that catches up, or that lags but responds. Otherwise a snapshot
@@ -15,45 +12,6 @@ const CATCH_UP_FACTOR: u64 = 8;
 /// While uploads succeed, the logs of a node may keep this much for backups, however small the retention is. Even a backup that keeps up
 /// lags by an object of 4 MB per Region, and by the writes of a second or two. Beyond the limit, the backups get a gap.
 const UPLOAD_BACKLOG_BYTES: u64 = 2 << 30;
-
-/// Keeps entries in the log until backups have them. At first it keeps all entries. Clones share the state.
-#[derive(Clone, Debug, Default)]
-pub struct LogPin {
-    state: Arc<PinState>,
-    /// The node makes no backups. All its pins share this.
-    is_off: Arc<AtomicBool>,
-}
-
-#[derive(Debug, Default)]
-struct PinState {
-    first_kept: AtomicU64,
-    uploads_fail: AtomicBool,
-}
-
-impl LogPin {
-    /// A pin for another log of the same node.
-    pub fn sibling(&self) -> Self {
-        Self {
-            state: Arc::default(),
-            is_off: Arc::clone(&self.is_off),
-        }
-    }
-
-    /// Reports whether the node makes backups. While it does not, neither this pin nor its siblings keep anything.
-    pub fn set_backups_on(&self, is_on: bool) {
-        self.is_off.store(!is_on, Ordering::Relaxed);
-    }
-
-    /// Releases the entries before `index`.
-    pub fn keep_from(&self, index: LogIndex) {
-        self.state.first_kept.store(index.get(), Ordering::Relaxed);
-    }
-
-    /// Reports whether uploads of the log fail. While they do, only the retention decides how much is kept.
-    pub fn set_uploads_fail(&self, fail: bool) {
-        self.state.uploads_fail.store(fail, Ordering::Relaxed);
-    }
-}
 
 impl Peer {
     /// Compacts the log after a checkpoint up to `index` has become durable. Entries that followers still need are kept, up to
@@ -85,15 +43,14 @@ impl Peer {
     /// The index up to which backups do not need the log, or may not keep it. Updates this Region's share of the node's backlog.
     fn backed_up(&self) -> LogIndex {
         let (storage, everything) = (self.storage(), LogIndex(u64::MAX));
-        let is_on = |pin: &&LogPin| !pin.is_off.load(Ordering::Relaxed);
-        let Some(LogPin { state: pin, .. }) = self.log_pin.as_ref().filter(is_on) else {
+        let Some(pin) = self.log_pin.as_ref().filter(|pin| pin.is_on()) else {
             storage.backup_backlog().set(0);
             return everything;
         };
-        let saved = LogIndex(pin.first_kept.load(Ordering::Relaxed).saturating_sub(1));
+        let saved = pin.saved();
         let (backlog, bytes) = (storage.backup_backlog(), storage.log_bytes_after(saved));
         backlog.set(bytes);
-        let limit = self.backlog_limit(pin.uploads_fail.load(Ordering::Relaxed));
+        let limit = self.backlog_limit(pin.uploads_fail());
         if self.disks.own_room == DiskRoom::Enough && bytes <= backlog.allowance(limit) {
             return saved;
         }

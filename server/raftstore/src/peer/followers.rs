@@ -7,15 +7,15 @@ use storage::ids::LogIndex;
 use storage::level::Level;
 use storage::proto::command::{LogGap, RaftMessage};
 
-use crate::election::fitness::Fitness;
-use crate::election::round_trip::RoundTrip;
-use crate::flow_control::window::SendWindow;
-use crate::memory_only::KeyReport;
+use crate::peer::election::fitness::Fitness;
+use crate::peer::election::round_trip::RoundTrip;
+use crate::peer::flow_control::window::SendWindow;
+use crate::peer::memory_only::KeyReport;
 
 /// A leader's record of one member.
 #[derive(Debug, Default)]
 pub(crate) struct FollowerState {
-    /// The newest stamp of this leader that the member has echoed; 0 before its first response. See [`crate::peer::lease`].
+    /// The newest stamp of this leader that the member has echoed; 0 before its first response. See [`crate::shared::lease`].
     pub(crate) echo_ns: u64,
     pub(crate) round_trip: RoundTrip,
     pub(crate) window: SendWindow,
@@ -26,7 +26,7 @@ pub(crate) struct FollowerState {
     pub(crate) keys: KeyReport,
     /// The digest of the live members with which it has last responded.
     pub(crate) live_members_digest: Option<u64>,
-    /// What this leader tells it about the gap in its log: see [`crate::election::lost_tail`].
+    /// What this leader tells it about the gap in its log: see [`crate::peer::election::lost_tail`].
     pub(crate) gap: Option<LogGap>,
 }
 

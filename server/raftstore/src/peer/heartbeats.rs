@@ -2,7 +2,7 @@
 //!
 //! | the leader | sends heartbeats |
 //! |---|---|
-//! | has work | every `heartbeat-interval-ms`, and more often if the round trip is long ([`crate::election`]) |
+//! | has work | every `heartbeat-interval-ms`, and more often if the round trip is long ([`crate::peer::election`]) |
 //! | *rests*: nothing has changed for [`REST_AFTER_US`], and all members are up to date | just often enough to keep its lease |
 //!
 //! Raft's own timer runs at the resting interval, and the leader adds the heartbeats in between. Followers count their election timeout
@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 
 use storage::ids::LogIndex;
 
-use crate::election;
 use crate::peer::Peer;
+use crate::peer::election;
 use crate::time::clock::Now;
 
 /// A leader rests after this long without a change. It is longer than the time between two reports of a broken link or a busy process.

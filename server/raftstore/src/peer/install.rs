@@ -6,9 +6,9 @@ use raft::Ready;
 use storage::ids::LogIndex;
 use storage::peer_storage::InstallStep;
 
-use crate::election::disk::DiskRoom;
-use crate::log_writer::RETRY_NS;
 use crate::peer::Peer;
+use crate::peer::election::disk::DiskRoom;
+use crate::peer::persist::RETRY_NS;
 use crate::peer::ready::Outbox;
 use crate::time::clock::Now;
 

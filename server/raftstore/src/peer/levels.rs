@@ -7,9 +7,6 @@
 //! A node with `hold-upgrade yes` reports the level in force, as the previous release would. So the hold needs no entry in the log, one
 //! node is enough to hold the whole cluster, and a leader of any version respects it.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use os::logging::list;
 use storage::ids::LogIndex;
 use storage::level::{self, Level};
@@ -19,26 +16,6 @@ use crate::error::{Error, Result};
 use crate::peer::Peer;
 use crate::peer::propose::Upkeep;
 use crate::time::clock::Now;
-
-/// The directive `hold-upgrade`. Clones share the value.
-#[derive(Clone, Debug, Default)]
-pub struct UpgradeHold(Arc<AtomicBool>);
-
-impl UpgradeHold {
-    /// Creates the shared value.
-    pub fn new(is_on: bool) -> Self {
-        Self(Arc::new(AtomicBool::new(is_on)))
-    }
-
-    /// Begins or ends the hold. The leader learns of it with the next heartbeat response.
-    pub fn set(&self, is_on: bool) {
-        self.0.store(is_on, Ordering::Relaxed);
-    }
-
-    fn is_on(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
-    }
-}
 
 /// A Peer's state about levels.
 #[derive(Debug, Default)]

@@ -1,28 +1,44 @@
-//! A Region's replica on this node: its fields, its inputs, and the work after each input. The operations are in the files below:
-//! `step`, `propose`, `read`, `ready`, `persist`, `send`, `compact`.
+//! A Region's replica on this node: its fields, its inputs, and the work after each input. Its fields are private to this module and its
+//! children, which contain the operations.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `step`, `propose`, `read` | The inputs: messages, writes and reads |
+//! | `ready`, `persist`, `send`, `install`, `compact` | The outputs: Ready handling, messages, snapshots and log compaction |
+//! | `election` | Leader election: timeouts, the policy for who should lead, and voters that may have lost the tail of their log |
+//! | `membership` | The bootstrap of a cluster, its identity, and later membership changes |
+//! | `flow_control` | When proposals become entries, and when entries are sent: windows, pacing and backpressure |
+//! | `catch_up` | Lagging members and their snapshots |
+//! | `memory_only` | Memory-only mode: when keys are not written to disk, and how a Peer recovers keys that it has lost |
 
-pub(crate) mod apply_lag;
-pub(crate) mod commit_notices;
-pub(crate) mod compact;
-pub(crate) mod consistency;
+mod apply_lag;
+pub(crate) mod catch_up;
+pub(crate) mod clocks;
+mod commit_notices;
+mod compact;
+mod consistency;
 pub mod cut;
-pub(crate) mod disk_tasks;
-pub(crate) mod followers;
-pub(crate) mod heartbeats;
-pub(crate) mod install;
-pub(crate) mod lease;
-pub(crate) mod levels;
+mod disk_tasks;
+pub(crate) mod election;
+pub(crate) mod flow_control;
+mod followers;
+mod heartbeats;
+mod idle;
+mod install;
+mod levels;
+pub(crate) mod membership;
+mod memory_only;
 pub(crate) mod parked;
 pub(crate) mod persist;
 pub(crate) mod propose;
-pub(crate) mod raft_node;
+mod raft_node;
 pub(crate) mod read;
 pub(crate) mod ready;
-pub(crate) mod send;
-pub(crate) mod stale;
+mod send;
+mod stale;
+pub(crate) mod status;
 pub(crate) mod step;
-pub(crate) mod synced;
-pub(crate) mod timeline;
+mod synced;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -38,52 +54,52 @@ use storage::peer_storage::PeerStorage;
 use storage::proto::store::Region;
 use tracing::Span;
 
+use crate::apply::timeline::{Timeline, WritingTime};
 use crate::apply::{Applied, Callback};
-use crate::catch_up::CatchUps;
-use crate::catch_up::transfer::Transfers;
 use crate::config::PeerConfig;
-use crate::election::disk::Disks;
-use crate::election::leadership::LeadershipPolicy;
-use crate::election::lost_tail::LostTail;
-use crate::election::{Election, ElectionContext};
 use crate::error::Error;
-use crate::flow_control::FlowControl;
 use crate::logger::region_span;
-use crate::membership::bootstrap::Bootstrap;
-use crate::membership::identity::Identities;
-use crate::membership::live_members::LiveMembers;
-use crate::membership::roles::Roles;
-use crate::membership::{Members, PendingRemovals};
-use crate::memory_only::MemoryOnlyState;
 use crate::peer::apply_lag::ApplyLag;
+use crate::peer::catch_up::CatchUps;
+use crate::peer::catch_up::transfer::Transfers;
+use crate::peer::clocks::Clocks;
 use crate::peer::commit_notices::CommitNotices;
-use crate::peer::compact::LogPin;
 use crate::peer::consistency::Consistency;
 use crate::peer::cut::Stops;
+use crate::peer::election::disk::Disks;
+use crate::peer::election::leadership::LeadershipPolicy;
+use crate::peer::election::lost_tail::LostTail;
+use crate::peer::election::{Election, ElectionContext};
+use crate::peer::flow_control::FlowControl;
 use crate::peer::followers::Followers;
 use crate::peer::heartbeats::Heartbeats;
 use crate::peer::install::Installation;
-use crate::peer::lease::Lease;
 use crate::peer::levels::Levels;
+use crate::peer::membership::bootstrap::Bootstrap;
+use crate::peer::membership::identity::Identities;
+use crate::peer::membership::live_members::LiveMembers;
+use crate::peer::membership::roles::Roles;
+use crate::peer::membership::{Members, PendingRemovals};
+use crate::peer::memory_only::MemoryOnlyState;
 use crate::peer::parked::Parked;
 use crate::peer::persist::Unpersisted;
 use crate::peer::propose::PendingProposals;
 use crate::peer::raft_node::RaftNode;
 use crate::peer::read::PendingReads;
 use crate::peer::synced::Synced;
-use crate::peer::timeline::{Timeline, WritingTime};
+use crate::shared::lease::Lease;
+use crate::shared::log_pin::LogPin;
 use crate::time::LogicalTime;
 use crate::time::clock::Now;
-use crate::time::clocks::Clocks;
 
 /// An entry that this Peer appended as a leader, and whose outcome it does not know yet.
-pub(crate) struct UncommittedEntry {
-    pub(crate) index: LogIndex,
-    pub(crate) term: Term,
-    pub(crate) callbacks: Vec<Callback>,
+struct UncommittedEntry {
+    index: LogIndex,
+    term: Term,
+    callbacks: Vec<Callback>,
     /// The positions in `callbacks` of blocking commands. Each may have popped an element that only its reply contains.
-    pub(crate) pops: Vec<usize>,
-    pub(crate) timeline: Timeline,
+    pops: Vec<usize>,
+    timeline: Timeline,
 }
 
 /// The role, term and leader that were seen last, to notice a change.
@@ -103,66 +119,66 @@ struct SeenLeadership {
 /// - the lease is published only while this Peer leads, has applied the first entry of its term, and has not started a
 ///   transfer in it.
 pub struct Peer {
-    pub(crate) config: PeerConfig,
+    config: PeerConfig,
     /// Names the Region in log lines.
-    pub(crate) span: Span,
-    pub(crate) raft: RaftNode,
-    pub(crate) followers: Followers,
-    pub(crate) flow: FlowControl,
-    pub(crate) pending_proposals: PendingProposals,
-    pub(crate) parked: Parked,
-    pub(crate) stops: Stops,
-    pub(crate) pending: VecDeque<UncommittedEntry>,
-    pub(crate) reads: PendingReads,
+    span: Span,
+    raft: RaftNode,
+    followers: Followers,
+    flow: FlowControl,
+    pending_proposals: PendingProposals,
+    parked: Parked,
+    stops: Stops,
+    pending: VecDeque<UncommittedEntry>,
+    reads: PendingReads,
     /// The blocked clients. Their commands are proposed right after the writes that they wait for.
-    pub(crate) waits: Arc<Waits>,
-    pub(crate) leaving: PendingRemovals,
+    waits: Arc<Waits>,
+    leaving: PendingRemovals,
     /// Whether some keys may be only on disk: [`Machine::may_be_cold`].
-    pub(crate) may_be_cold: Arc<AtomicBool>,
-    pub(crate) log_pin: Option<LogPin>,
+    may_be_cold: Arc<AtomicBool>,
+    log_pin: Option<LogPin>,
     /// The last index that all members have in their logs, as the leader reported. It falls when a member joins.
-    pub(crate) all_matched: LogIndex,
+    all_matched: LogIndex,
     /// The time by which keys expire.
-    pub(crate) time: Arc<LogicalTime>,
-    pub(crate) clocks: Clocks,
-    pub(crate) applied: LogIndex,
-    pub(crate) apply_lag: ApplyLag,
-    pub(crate) unpersisted: Unpersisted,
-    pub(crate) installation: Option<Installation>,
-    pub(crate) stopped: bool,
+    time: Arc<LogicalTime>,
+    clocks: Clocks,
+    applied: LogIndex,
+    apply_lag: ApplyLag,
+    unpersisted: Unpersisted,
+    installation: Option<Installation>,
+    stopped: bool,
     /// The members in the current configuration.
-    pub(crate) members: Arc<Members>,
-    pub(crate) roles: Roles,
+    members: Arc<Members>,
+    roles: Roles,
     /// Whether the Region serves any slot, as of the last executed entry.
-    pub(crate) has_slots: bool,
+    has_slots: bool,
     seen: SeenLeadership,
-    pub(crate) lease: Arc<Lease>,
+    lease: Arc<Lease>,
     /// The term, id and newest stamp of the leader that was heard last.
     heard: Option<(u64, u64, u64)>,
     /// Index of the first entry of the term that this Peer leads, or of the Reset after it.
-    pub(crate) term_start: Option<LogIndex>,
+    term_start: Option<LogIndex>,
     /// When this Peer began to lead, and when it last ticked, by the monotonic clock.
-    pub(crate) lead_since_ns: u64,
-    pub(crate) last_tick_ns: u64,
+    lead_since_ns: u64,
+    last_tick_ns: u64,
     elections: u64,
-    pub(crate) election: Election,
-    pub(crate) heartbeats: Heartbeats,
-    pub(crate) leadership: LeadershipPolicy,
-    pub(crate) consistency: Consistency,
-    pub(crate) disks: Disks,
-    pub(crate) bootstrap: Bootstrap,
-    pub(crate) identities: Identities,
-    pub(crate) lost_tail: LostTail,
-    pub(crate) catch_ups: CatchUps,
-    pub(crate) transfers: Transfers,
-    pub(crate) writing: WritingTime,
-    pub(crate) synced: Synced,
-    pub(crate) levels: Levels,
-    pub(crate) notices: CommitNotices,
-    pub(crate) memory_only: MemoryOnlyState,
-    pub(crate) live_members: LiveMembers,
+    election: Election,
+    heartbeats: Heartbeats,
+    leadership: LeadershipPolicy,
+    consistency: Consistency,
+    disks: Disks,
+    bootstrap: Bootstrap,
+    identities: Identities,
+    lost_tail: LostTail,
+    catch_ups: CatchUps,
+    transfers: Transfers,
+    writing: WritingTime,
+    synced: Synced,
+    levels: Levels,
+    notices: CommitNotices,
+    memory_only: MemoryOnlyState,
+    live_members: LiveMembers,
     /// The newest check that was executed here.
-    pub(crate) checked: Option<Checked>,
+    checked: Option<Checked>,
     votes_refused_until_ns: u64,
     stale_deadline_ns: Option<u64>,
 }
@@ -179,9 +195,9 @@ impl Peer {
         let members = storage.region().peers.iter().map(|peer| peer.store_id);
         let bootstrap = Bootstrap::new(config.store, members, storage.bootstrap_state().clone());
         if config.region == FIRST_REGION {
-            config.identity.follow(&bootstrap);
+            (config.identity).follow(bootstrap.identity(), bootstrap.former_cluster_ids());
         }
-        let raft = RaftNode::new(&config.raft(applied), storage)?;
+        let raft = RaftNode::new(&config, storage)?;
         let seen = SeenLeadership {
             role: raft.state,
             term: raft.term,
@@ -251,9 +267,19 @@ impl Peer {
         Ok(peer)
     }
 
-    /// Connects this Peer to its machine: to serve the blocked clients, and to keep entries small while there are cold keys.
+    /// Connects this Peer to the node's time and backups, and to its machine: to serve the blocked clients, and to keep entries small
+    /// while there are cold keys.
+    ///
     /// The only voter of a Region then campaigns at once. It must not do so earlier, because its first entry may need the machine.
-    pub fn start(&mut self, machine: &Machine, now: Now) {
+    pub fn start(
+        &mut self,
+        machine: &Machine,
+        time: Arc<LogicalTime>,
+        log_pin: Option<LogPin>,
+        now: Now,
+    ) {
+        time.observe(machine.dataset().read().now_ms(), now);
+        (self.time, self.log_pin) = (time, log_pin);
         self.waits = Arc::clone(machine.waits());
         self.parked = Parked::of(machine);
         self.memory_only.machine = Some(machine.clone());
@@ -273,6 +299,24 @@ impl Peer {
     /// Whether this is the Root's Peer. Only the Root handles bootstrap, clocks, levels, priorities and addresses.
     pub(crate) fn is_root(&self) -> bool {
         self.config.region == FIRST_REGION
+    }
+
+    pub(crate) fn config(&self) -> &PeerConfig {
+        &self.config
+    }
+
+    /// The span that names the Region in log lines.
+    pub(crate) fn span(&self) -> &Span {
+        &self.span
+    }
+
+    pub(crate) fn lease(&self) -> &Arc<Lease> {
+        &self.lease
+    }
+
+    /// When this Peer has to be driven although nothing has arrived, to propose or to send what waits.
+    pub(crate) fn due_ns(&self) -> Option<u64> {
+        self.flow.due_ns()
     }
 
     /// Raft's log and state.
@@ -424,7 +468,7 @@ impl Peer {
         }
     }
 
-    /// Campaigns before Raft would, in the cases that [`crate::election`] lists.
+    /// Campaigns before Raft would, in the cases that [`crate::peer::election`] lists.
     fn campaign_if_due(&mut self, now: Now) {
         self.election.tick(&self.config);
         let raft = &self.raft;

@@ -12,7 +12,6 @@ use raft::Ready;
 use raft::eraftpb::{Message, MessageType};
 use storage::peer_storage::{LogWrite, SavedReady};
 
-use crate::log_writer::WriteOutcome;
 use crate::peer::Peer;
 use crate::peer::ready::Outbox;
 use crate::time::clock::Now;
@@ -23,6 +22,27 @@ const INDEPENDENT_OF_DISK: [MessageType; 3] = [
     MessageType::MsgReadIndex,
     MessageType::MsgTransferLeader,
 ];
+
+/// The interval between retries while the disk is full.
+pub(crate) const RETRY_NS: u64 = 100_000_000;
+
+/// How a [`GroupCommit`](crate::GroupCommit) has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteOutcome {
+    /// The engine has all its writes.
+    Written {
+        /// They are durable, and so are all earlier writes.
+        is_synced: bool,
+        /// The commit was so large that its duration says nothing about the disk's latency.
+        is_large: bool,
+        /// The disk is so slow that Raft goes on during commits.
+        is_disk_slow: bool,
+        /// Its duration.
+        took_ns: u64,
+    },
+    /// The disk is full. The writes stay in flight, and are retried.
+    NoRoom,
+}
 
 /// What waits for one commit of the log writer.
 #[derive(Default)]

@@ -19,11 +19,11 @@ use storage::shard::changes_control_state;
 use storage::shard::commit::step_of;
 
 use crate::apply::Callback;
-use crate::election::disk::DiskRoom;
+use crate::apply::timeline::Timeline;
 use crate::error::{Error, Result};
-use crate::flow_control::MAX_ENTRY_BYTES;
+use crate::peer::election::disk::DiskRoom;
+use crate::peer::flow_control::MAX_ENTRY_BYTES;
 use crate::peer::parked::is_removal;
-use crate::peer::timeline::Timeline;
 use crate::peer::{Peer, UncommittedEntry, mix};
 use crate::time::clock::Now;
 

@@ -11,9 +11,13 @@ use raft::{
     INVALID_ID, INVALID_INDEX, Inflights, Progress, ProgressState, Raft, RawNode, Ready,
     SnapshotStatus, StateRole,
 };
+use storage::ids::LogIndex;
 use storage::peer_storage::PeerStorage;
 
+use crate::config::PeerConfig;
 use crate::logger::raft_logger;
+use crate::peer::election::MAX_GROWTH;
+use crate::peer::flow_control::{MAX_APPEND_BYTES, MAX_COMMITTED_BYTES, MAX_UNCOMMITTED_BYTES};
 
 /// A Peer's Raft state machine, with its log.
 pub(crate) struct RaftNode {
@@ -39,11 +43,36 @@ impl Deref for RaftNode {
     }
 }
 
+/// The `raft` crate's own configuration.
+fn raft_config(config: &PeerConfig, applied: LogIndex) -> raft::Config {
+    raft::Config {
+        id: config.peer.get(),
+        election_tick: config.loyalty_ticks,
+        // The timeout that the Peer draws replaces the one that Raft draws.
+        max_election_tick: 2 * MAX_GROWTH * config.election_ticks,
+        heartbeat_tick: config.rest_ticks(),
+        applied: applied.get(),
+        max_size_per_msg: MAX_APPEND_BYTES,
+        // `flow_control::window` replaces this limit.
+        max_inflight_msgs: 1,
+        check_quorum: true,
+        pre_vote: true,
+        read_only_option: raft::ReadOnlyOption::Safe,
+        max_uncommitted_size: MAX_UNCOMMITTED_BYTES,
+        max_committed_size_per_ready: MAX_COMMITTED_BYTES,
+        // A follower learns of a commit from the next append or heartbeat. A separate message and response for each group commit would
+        // be half of all messages.
+        skip_bcast_commit: true,
+        ..raft::Config::default()
+    }
+}
+
 /// The API of the `raft` crate.
 impl RaftNode {
-    pub(crate) fn new(config: &raft::Config, storage: PeerStorage) -> raft::Result<Self> {
+    pub(crate) fn new(config: &PeerConfig, storage: PeerStorage) -> raft::Result<Self> {
+        let config = raft_config(config, storage.applied_index());
         let mut node = Self {
-            raw: RawNode::new(config, storage, &raft_logger())?,
+            raw: RawNode::new(&config, storage, &raft_logger())?,
             lent_window: Inflights::new(1),
         };
         node.close_windows();
@@ -129,7 +158,7 @@ impl RaftNode {
 
 /// Appends and other outgoing messages.
 impl RaftNode {
-    /// Gives every member a window of zero messages, so that Raft sends only probes by itself, and [`crate::flow_control`] sends all other
+    /// Gives every member a window of zero messages, so that Raft sends only probes by itself, and [`crate::peer::flow_control`] sends all other
     /// appends. Raft's own window counts messages, and every heartbeat response opens it. A closed window only delays appends.
     fn close_windows(&mut self) {
         for (_, progress) in self.raw.raft.mut_prs().iter_mut() {

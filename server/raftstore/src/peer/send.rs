@@ -5,7 +5,7 @@ use storage::ids::LogIndex;
 use storage::proto::command::RaftMessage;
 use storage::proto::store as pb;
 
-use crate::election::disk::DiskRoom;
+use crate::peer::election::disk::DiskRoom;
 use crate::peer::ready::Outbox;
 use crate::peer::{Peer, peer_of, store_of};
 use crate::time::clock::Now;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::election::disk::DiskRoom;
+use crate::peer::election::disk::DiskRoom;
 use crate::store::driver::Driver;
 use crate::store::event_loop::EventLoop;
 
@@ -26,7 +26,7 @@ impl EventLoop {
         }
         self.running.iter_mut().for_each(Driver::check_engine);
         let lacks_room =
-            |it: &Driver| it.peer.disks.own_room < DiskRoom::Enough && !it.volume.is_behind;
+            |it: &Driver| it.peer.own_room() < DiskRoom::Enough && !it.volume.is_behind;
         if self.running.iter().any(lacks_room) {
             tracing::warn!("the disk is nearly full: writes are refused until there is room");
         }
@@ -37,7 +37,7 @@ impl Driver {
     /// Called before each tick: tells the Peer how long the oldest read or write has been waiting.
     pub(crate) fn watch_for_hang(&mut self, write_wait_ms: u64) {
         self.volume.read_wait_ms = match self.peer.storage().engines().kv.has_overdue_read() {
-            true => self.volume.read_wait_ms + self.peer.config.tick_ms,
+            true => self.volume.read_wait_ms + self.peer.config().tick_ms,
             false => 0,
         };
         self.peer
@@ -82,8 +82,7 @@ impl Driver {
         } else {
             DiskRoom::Enough
         };
-        self.peer.set_disk_room(room);
-        self.peer.disks.headroom_bytes = Some(space.headroom_bytes);
+        self.peer.set_disk_room(room, space.headroom_bytes);
         self.publish_room();
     }
 

@@ -20,10 +20,10 @@ use crate::apply::ApplyTask;
 use crate::apply::executor::{DriverThread, Executor};
 use crate::apply::link::{ApplyMessage, ApplyReport, WorkerLink};
 use crate::peer::Peer;
-use crate::peer::compact::LogPin;
 use crate::peer::propose::{Proposal, Upkeep};
 use crate::peer::ready::Outbox;
 use crate::peer::step::StepResult;
+use crate::shared::log_pin::LogPin;
 use crate::store::StoreTransport;
 use crate::store::disk_watch::Volume;
 use crate::store::event_loop::EventLoop;
@@ -144,10 +144,8 @@ impl Driver {
         options: DriverOptions,
     ) -> (Self, RegionLinks) {
         let now = event_loop.host.now();
-        peer.time = Arc::clone(&event_loop.time);
-        peer.time.observe(machine.dataset().read().now_ms(), now);
-        peer.log_pin.clone_from(&options.log_pin);
-        peer.start(&machine, now);
+        let time = Arc::clone(&event_loop.time);
+        peer.start(&machine, Arc::clone(&time), options.log_pin.clone(), now);
         let inbox = Arc::new(Inbox::new(Arc::clone(&event_loop.calls)));
         let reports = Arc::clone(&inbox);
         let worker = WorkerLink::new(move |report| reports.push(StoreMessage::Worker(report)));
@@ -155,18 +153,18 @@ impl Driver {
         let router = RaftRouter {
             inbox: Arc::clone(&inbox),
             apply: Arc::clone(&worker.inbox),
-            lease: Arc::clone(&peer.lease),
+            lease: Arc::clone(peer.lease()),
             status: Arc::new(RwLock::new(peer.status())),
             leader,
-            time: peer.logical_time(),
+            time,
             checkpointed_ms: Arc::new(AtomicU64::new(now.wall_ms)),
             disk_low: Arc::default(),
             log_pin: options.log_pin,
             runner: Weak::new(),
         };
         let output = DriverOutbox {
-            store: peer.config.store,
-            region: peer.config.region,
+            store: peer.config().store,
+            region: peer.config().region,
             transport: Arc::clone(&event_loop.transport),
             host: Arc::clone(&event_loop.host),
             inbox,
@@ -209,7 +207,7 @@ impl Driver {
 
     /// Log lines name the Region while the returned guard lives.
     pub(crate) fn named(&self) -> EnteredSpan {
-        self.peer.span.clone().entered()
+        self.peer.span().clone().entered()
     }
 
     /// Passes the calling thread's proposals to the Peer.
@@ -258,7 +256,7 @@ impl Driver {
     /// Called when Raft has no more Readies.
     pub(crate) fn after_readies(&mut self) {
         self.publish_leader();
-        if std::mem::take(&mut self.peer.memory_only.wakes_worker) {
+        if self.peer.take_worker_wakeup() {
             self.output.executor.notify(ApplyMessage::Check);
         }
         if let Some(reason) = self.peer.refusal() {

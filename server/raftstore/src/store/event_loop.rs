@@ -14,9 +14,9 @@ use storage::engine::Engine;
 use storage::ids::RegionId;
 
 use crate::apply::executor::DriverThread;
-use crate::flow_control::large::SharedRoundTrip;
 use crate::log_writer::LogWriter;
 use crate::peer::Peer;
+use crate::peer::flow_control::large::SharedRoundTrip;
 use crate::queue::MpscQueue;
 use crate::store::StoreTransport;
 use crate::store::driver::{Driver, DriverOptions, RegionLinks};
@@ -91,7 +91,7 @@ impl EventLoop {
     /// The Peer of a Region, unless it has stopped.
     pub fn peer(&self, region: RegionId) -> Option<&Peer> {
         let mut peers = self.running.iter().map(|driver| &driver.peer);
-        peers.find(|peer| peer.config.region == region)
+        peers.find(|peer| peer.config().region == region)
     }
 
     /// The time until the next round is due if no message arrives. It is zero if one has.
@@ -112,7 +112,7 @@ impl EventLoop {
         }
         for driver in &mut self.running {
             driver.router.inbox.take(&mut driver.messages);
-            driver.has_input |= !driver.messages.is_empty() || driver.peer.flow.due_ns().is_some();
+            driver.has_input |= !driver.messages.is_empty() || driver.peer.due_ns().is_some();
             self.is_admitted |= driver.peer.is_root() && driver.peer.is_durably_admitted();
         }
         // Read the time after taking the messages, so that no tick from before their arrival is counted after them.
@@ -133,7 +133,7 @@ impl EventLoop {
         });
         let sleeps = self.running.iter().map(|driver| driver.rest.sleep);
         self.timers.plan_sleep(sleeps, self.host.uptime());
-        for due_ns in (self.running.iter()).filter_map(|it| it.peer.flow.due_ns()) {
+        for due_ns in (self.running.iter()).filter_map(|it| it.peer.due_ns()) {
             self.timers.wake = self.timers.wake.min(Duration::from_nanos(due_ns));
         }
     }

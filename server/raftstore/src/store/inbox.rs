@@ -11,7 +11,8 @@ use storage::snapshot::ReceivedSnapshot;
 
 use crate::apply::ReadCallback;
 use crate::apply::link::ApplyReport;
-use crate::flow_control::{MAX_WAITING_PROPOSAL_BYTES, MAX_WAITING_RAFT_MESSAGES};
+use crate::error::Error;
+use crate::peer::flow_control::{MAX_WAITING_PROPOSAL_BYTES, MAX_WAITING_RAFT_MESSAGES};
 use crate::peer::propose::Proposal;
 use crate::peer::read::Barrier;
 use crate::queue::MpscQueue;
@@ -59,9 +60,9 @@ impl StoreMessage {
     /// Fails the message's callback, if it has one, because the Peer has stopped.
     pub(crate) fn refuse(self) {
         match self {
-            Self::Propose(proposal) => (proposal.callback)(Err(crate::Error::Stopped)),
+            Self::Propose(proposal) => (proposal.callback)(Err(Error::Stopped)),
             Self::Read(_, callback) | Self::AwaitCommitted(.., callback) => {
-                callback(Err(crate::Error::Stopped))
+                callback(Err(Error::Stopped))
             }
             _ => {}
         }
@@ -79,11 +80,11 @@ struct InboxState {
 
 impl InboxState {
     /// Whether a proposal may wait here.
-    fn admit(&self) -> Result<(), crate::Error> {
+    fn admit(&self) -> Result<(), Error> {
         if self.closed {
-            Err(crate::Error::Stopped)
+            Err(Error::Stopped)
         } else if self.proposal_bytes >= MAX_WAITING_PROPOSAL_BYTES {
-            Err(crate::Error::Busy)
+            Err(Error::Busy)
         } else {
             Ok(())
         }

@@ -6,7 +6,8 @@ use os::notifier;
 use smallvec::SmallVec;
 
 use crate::apply::executor::DriverThread;
-use crate::log_writer::{GroupCommit, WriteOutcome};
+use crate::log_writer::GroupCommit;
+use crate::peer::persist::WriteOutcome;
 use crate::peer::propose::Proposal;
 use crate::store::driver::Driver;
 use crate::store::event_loop::EventLoop;

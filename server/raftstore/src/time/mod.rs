@@ -1,6 +1,6 @@
 //! The Region's logical time, by which keys expire.
 //!
-//! It advances with the monotonic clock and follows the local wall clock, as [`crate::time::clocks`] corrects it by the other nodes':
+//! It advances with the monotonic clock and follows the local wall clock, as [`crate::peer::clocks`] corrects it by the other nodes':
 //!
 //! | the wall clock is | the Region's time |
 //! |---|---|
@@ -19,7 +19,6 @@
 //! Resetting its wall clock looks like any other correction, and the Region's time follows after ten seconds.
 
 pub mod clock;
-pub(crate) mod clocks;
 pub(crate) mod expiry;
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};

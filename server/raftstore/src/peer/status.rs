@@ -8,10 +8,10 @@ use storage::ids::{LogIndex, PeerId, RegionId, StoreId, Term};
 use storage::proto::command::{MemberAction, Request, RequestHeader};
 use storage::proto::store::RegionEpoch;
 
-use crate::catch_up::CatchingUp;
-use crate::membership::{Members, change_of_one};
+use crate::peer::catch_up::CatchingUp;
+use crate::peer::clocks::ClockApart;
+use crate::peer::membership::{Members, change_of_one};
 use crate::peer::{Peer, store_of};
-use crate::time::clocks::ClockApart;
 
 /// Election timeouts without an answer after which a member counts as lost.
 const LOST_AFTER_ELECTIONS: u64 = 2;

@@ -18,7 +18,7 @@ use raft::prelude::{Message, MessageType};
 use storage::ids::PeerId;
 use storage::proto::command::{ClockReading, RaftMessage};
 
-use crate::membership::Members;
+use crate::peer::membership::Members;
 use crate::peer::{Peer, peer_of, store_of};
 use crate::time::ClockBounds;
 use crate::time::clock::Now;

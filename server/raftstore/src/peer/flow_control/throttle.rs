@@ -15,8 +15,8 @@ use std::collections::VecDeque;
 
 use storage::snapshot::Backlog;
 
-use crate::catch_up::{CatchUpStage, Lagging, SECOND_NS};
 use crate::peer::Peer;
+use crate::peer::catch_up::{CatchUpStage, Lagging, SECOND_NS};
 use crate::time::clock::Now;
 
 /// The longest wait of a proposal: half the timeout of a forwarded request.

@@ -22,9 +22,9 @@ use storage::proto::command::Request;
 use storage::proto::shard::shard_command::Action;
 use storage::shard::Shard;
 
-use crate::catch_up::SECOND_NS;
-use crate::election::disk::DiskRoom;
 use crate::error::{Error, Result};
+use crate::peer::catch_up::SECOND_NS;
+use crate::peer::election::disk::DiskRoom;
 use crate::peer::propose::Upkeep;
 use crate::peer::{Peer, peer_of};
 use crate::time::clock::Now;
@@ -39,7 +39,7 @@ pub(crate) struct MemoryOnlyState {
     /// `None` until [`Peer::start`].
     pub(crate) machine: Option<Machine>,
     /// The apply worker has new work.
-    pub(crate) wakes_worker: bool,
+    wakes_worker: bool,
     /// The last entry proposed to turn the mode on or off.
     proposed: LogIndex,
     lingers_until_ns: u64,
@@ -205,6 +205,11 @@ impl Peer {
         }
         self.memory_only.wakes_worker |= shared.allow_omitting(may_omit) || awaited.is_some();
         Ok(())
+    }
+
+    /// Whether the apply worker has got new work since the last call.
+    pub(crate) fn take_worker_wakeup(&mut self) -> bool {
+        std::mem::take(&mut self.memory_only.wakes_worker)
     }
 
     fn has_memory_snapshots(&self) -> bool {

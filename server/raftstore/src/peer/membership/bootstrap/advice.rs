@@ -2,7 +2,8 @@
 
 use os::logging::list;
 
-use super::{Bootstrap, BootstrapWait};
+use super::Bootstrap;
+use crate::shared::gate::BootstrapWait;
 
 /// A wait is logged after this many ticks with the same cause, and again whenever that time has doubled.
 const LOG_TICKS: u32 = 128;

@@ -8,7 +8,7 @@
 //! | such a quick attempt failed | soon, and again, a few times |
 //!
 //! After a voter hears from a leader, it neither campaigns nor votes for another candidate for some time. This time is the *loyalty*
-//! (`election-timeout-min-ms`). Leases are shorter ([`crate::peer::lease`]).
+//! (`election-timeout-min-ms`). Leases are shorter ([`crate::shared::lease`]).
 //!
 //! The *election timeout* (`election-timeout-ms`) is how long a leader may be silent before the voters act. It grows to ten times the round
 //! trip, which the leader measures and sends in its heartbeats. It also grows to twice the present leader's longest recent silence, and
@@ -86,7 +86,7 @@ pub(crate) struct Election {
     period_ticks: usize,
     /// The round trip that the leader reported last.
     pub(crate) round_trip_us: u64,
-    /// The longest round trip of all Regions of this node: see [`crate::flow_control::large`].
+    /// The longest round trip of all Regions of this node: see [`crate::peer::flow_control::large`].
     pub(crate) shared_round_trip_us: u64,
     /// The latency of this node's disk. A vote must be synced, so an election takes at least as long.
     pub(crate) disk_us: u64,
@@ -151,7 +151,7 @@ impl Election {
         }
         let spacing_ticks = self.spacing_ticks(config);
         let again = || {
-            let drawn = config.draw(now.term, now.elections) as usize % (4 * spacing_ticks);
+            let drawn = draw(config, now.term, now.elections) as usize % (4 * spacing_ticks);
             self.since_attempt_ticks >= 2 * spacing_ticks + drawn
         };
         match self.reason {
@@ -180,7 +180,7 @@ impl Election {
     /// The ticks of silence after which Raft campaigns by itself.
     pub(crate) fn timeout_ticks(&self, config: &PeerConfig, term: u64, elections: u64) -> usize {
         let min_timeout_ticks = self.min_timeout_ticks(config);
-        let drawn = config.draw(term, elections) as usize % min_timeout_ticks;
+        let drawn = draw(config, term, elections) as usize % min_timeout_ticks;
         let ticks = min_timeout_ticks + drawn;
         assert!(ticks >= config.loyalty_ticks, "disloyal");
         ticks
@@ -217,6 +217,13 @@ pub(crate) struct ElectionContext {
     pub(crate) silent_ticks: usize,
     pub(crate) term: u64,
     pub(crate) elections: u64,
+}
+
+/// A pseudo-random number that differs for every term and attempt. It comes from the seed, not from the thread's randomness, so that a
+/// simulation is repeatable.
+fn draw(config: &PeerConfig, term: u64, elections: u64) -> u64 {
+    let own = config.seed ^ config.peer.get().rotate_left(32);
+    mix(mix(own ^ term) ^ elections)
 }
 
 /// A voter's position in the order of campaigns after the leader `gone` has died. All voters compute the same order, anew for each term.

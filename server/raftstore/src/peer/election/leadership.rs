@@ -21,10 +21,10 @@ use os::link_health::LinkHealth;
 use storage::ids::{LogIndex, PeerId, StoreId};
 use storage::proto::command::Connectivity;
 
-use crate::election::connectivity::VoterLinks;
-use crate::election::disk::DiskRoom;
-use crate::election::fitness::{Defect, Fitness};
-use crate::election::probation::Probation;
+use crate::peer::election::connectivity::VoterLinks;
+use crate::peer::election::disk::DiskRoom;
+use crate::peer::election::fitness::{Defect, Fitness};
+use crate::peer::election::probation::Probation;
 use crate::peer::{Peer, peer_of, store_of};
 use crate::time::clock::Now;
 

@@ -45,7 +45,7 @@ use raft::eraftpb::{Message, MessageType};
 use storage::ids::{PeerId, Term};
 use storage::proto::command::{LogEnd, LogGap, RaftMessage};
 
-use crate::election::gap::{ROUND_MS, TIMEOUT_MS, TailGap, whole};
+use crate::peer::election::gap::{ROUND_MS, TIMEOUT_MS, TailGap, whole};
 use crate::peer::ready::Outbox;
 use crate::peer::step::StepResult;
 use crate::peer::{Peer, asks_for_a_vote, mix};

@@ -20,11 +20,7 @@
 //! In a placed cluster, the survivors may have the quorum of some Regions, which would serve beside the other cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use bytes::Bytes;
-use parking_lot::Mutex;
 use storage::ids::{LogIndex, StoreId};
 use storage::level;
 use storage::peer_storage::bootstrap::FIRST_TERM;
@@ -32,81 +28,16 @@ use storage::proto::command::RaftMessage;
 use storage::proto::raft::MessageType;
 use storage::proto::store::ClusterIdentity;
 
-use crate::membership::bootstrap::{Bootstrap, BootstrapGate};
 use crate::peer::ready::Outbox;
 use crate::peer::{Peer, mix};
+use crate::shared::identity::SETTLED;
 use crate::time::clock::Now;
 
 /// A node is reported after this many messages in a row with another identity. A single one may be a late message from before the agreement.
 const MESSAGES_TO_REPORT: u32 = 3;
 
-/// A node stays outvoted for this long after the last sign of the other cluster's leader.
-const OUTVOTED_MS: u64 = 5_000;
-
 /// The low bits of an identity are random. The others are the Unix time in ms, so the older of two clusters has the smaller identity.
 const RANDOM_BITS: u32 = 21;
-
-/// No identity has this bit.
-const SETTLED: u64 = 1 << 63;
-
-/// The identity that a node has saved. The Peers of all its Regions share one value, which the Root's Peer sets.
-#[derive(Clone, Debug, Default)]
-pub struct SharedIdentity(Arc<IdentityState>);
-
-#[derive(Debug, Default)]
-struct IdentityState {
-    /// The number, with the flag [`SETTLED`].
-    bits: AtomicU64,
-    /// For how much longer another cluster is taken to have a leader.
-    rival_leader_ms: AtomicU64,
-    is_outvoted: AtomicBool,
-    /// The ids of the clusters that this one has replaced, concatenated.
-    former_cluster_ids: Mutex<Bytes>,
-    gate: BootstrapGate,
-}
-
-impl SharedIdentity {
-    /// The identity, if it is settled. An older cluster has a smaller one.
-    pub fn settled(&self) -> Option<u64> {
-        self.get().filter(|it| it.is_settled).map(|it| it.number)
-    }
-
-    /// Whether this node's cluster has replaced the cluster with this id by RAFT.RECOVER.
-    pub fn has_recovered_from(&self, cluster_id: &[u8; 16]) -> bool {
-        let former = self.0.former_cluster_ids.lock();
-        former.as_chunks().0.contains(cluster_id)
-    }
-
-    /// Decides whether this node may begin a cluster with a new identity.
-    pub fn bootstrap_gate(&self) -> &BootstrapGate {
-        &self.0.gate
-    }
-
-    /// Records that another cluster, which claims this node, has a leader now.
-    pub fn note_rival_leader(&self) {
-        self.0.rival_leader_ms.store(OUTVOTED_MS, Ordering::Relaxed);
-    }
-
-    /// `None` if the node has none yet.
-    pub(crate) fn get(&self) -> Option<ClusterIdentity> {
-        let bits = self.0.bits.load(Ordering::Relaxed);
-        (bits != 0).then_some(ClusterIdentity {
-            number: bits & !SETTLED,
-            is_settled: bits & SETTLED != 0,
-        })
-    }
-
-    /// Takes over the Root's bootstrap state, which must be saved.
-    pub(crate) fn follow(&self, saved: &Bootstrap) {
-        // Before the identity, without which this node yields to nobody.
-        (self.0.former_cluster_ids.lock()).clone_from(saved.former_cluster_ids());
-        let ClusterIdentity { number, is_settled } = saved.identity().unwrap_or_default();
-        let flag = if is_settled { SETTLED } else { 0 };
-        self.0
-            .bits
-            .store(number & !SETTLED | flag, Ordering::Relaxed);
-    }
-}
 
 /// What a Peer knows about identities, besides its own.
 #[derive(Debug, Default)]
@@ -143,15 +74,7 @@ impl Peer {
     /// Called once a tick.
     pub(crate) fn tick_identity(&mut self) {
         if self.is_root() {
-            let shared = &self.config.identity.0;
-            let count_down = |left_ms: u64| left_ms.checked_sub(self.config.tick_ms);
-            let left = (shared.rival_leader_ms).try_update(
-                Ordering::Relaxed,
-                Ordering::Relaxed,
-                count_down,
-            );
-            let is_outvoted = left.is_ok() && self.raft.leader_id == 0;
-            shared.is_outvoted.store(is_outvoted, Ordering::Relaxed);
+            (self.config.identity).tick(self.config.tick_ms, self.raft.leader_id != 0);
         }
     }
 
@@ -160,7 +83,7 @@ impl Peer {
         if self.is_of_other_cluster(message) {
             return Some("from a node of another cluster");
         }
-        (!self.is_root() && self.config.identity.0.is_outvoted.load(Ordering::Relaxed))
+        (!self.is_root() && self.config.identity.is_outvoted())
             .then_some("while another cluster has taken the place of this one")
     }
 

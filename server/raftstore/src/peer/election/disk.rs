@@ -117,9 +117,14 @@ impl Peer {
         self.disks.note_ns(ns);
     }
 
-    /// Sets how much room the disk has.
-    pub fn set_disk_room(&mut self, room: DiskRoom) {
-        self.disks.own_room = room;
+    /// Sets how much room the disk has, and how many bytes ordinary writes may take.
+    pub fn set_disk_room(&mut self, room: DiskRoom, headroom_bytes: u64) {
+        (self.disks.own_room, self.disks.headroom_bytes) = (room, Some(headroom_bytes));
+    }
+
+    /// The room on this node's disk, whatever the other voters have.
+    pub(crate) fn own_room(&self) -> DiskRoom {
+        self.disks.own_room
     }
 
     /// Records for how long the oldest read or write has been waiting for the disk. Call it before each tick.

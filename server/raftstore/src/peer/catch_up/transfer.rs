@@ -19,7 +19,7 @@ use storage::ids::{LogIndex, StoreId};
 use storage::proto::command::{RaftMessage, SnapshotArrival};
 use storage::snapshot::{Backlog, ReceivedSnapshot, ValueSource};
 
-use crate::catch_up::{Lagging, SECOND_NS};
+use crate::peer::catch_up::{Lagging, SECOND_NS};
 use crate::peer::ready::Outbox;
 use crate::peer::{Peer, peer_of, store_of};
 use crate::time::clock::Now;

@@ -8,7 +8,7 @@
 //! messages for the former one ([`Peer::is_of_other_replica`]).
 //!
 //! A new member joins as a learner and gets a snapshot. The leader promotes it when it has nearly caught up ([`Peer::promote_learner`]). A
-//! voter may become an observer ([`crate::membership::roles`]). One change runs at a time. A change of several members uses a joint
+//! voter may become an observer ([`crate::peer::membership::roles`]). One change runs at a time. A change of several members uses a joint
 //! configuration, which Raft leaves by itself.
 
 pub(crate) mod bootstrap;
@@ -25,33 +25,21 @@ use raft::ProgressState;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType};
 use storage::ids::{LogIndex, PeerId, StoreId};
 use storage::proto::command::{
-    MemberAction, MemberStep, MembershipChange, MembershipEntry, Origin, RaftCmdResponse,
-    RaftMessage, Request,
+    MemberAction, MemberStep, MembershipChange, MembershipEntry, Origin, RaftMessage, Request,
 };
 use storage::proto::raft as proto;
 use storage::proto::store::{Announced, Peer as RegionPeer, Region, StoreAddress};
 
-use crate::apply::{Callback, bind_resp_term};
-use crate::election::disk::DiskRoom;
+use crate::apply::timeline::Timeline;
+use crate::apply::{Callback, Configuration, bind_resp_term, membership_response};
 use crate::error::Error;
-use crate::membership::roles::Roles;
-use crate::peer::timeline::Timeline;
+use crate::peer::election::disk::DiskRoom;
+use crate::peer::membership::roles::Roles;
 use crate::peer::{Peer, UncommittedEntry, peer_of};
 use crate::time::clock::Now;
 
 /// The most entries that a learner may lack when it is promoted. It gets them before an election could need its vote.
 const PROMOTE_WITHIN_ENTRIES: u64 = 64;
-
-/// The configuration after a committed membership change.
-#[derive(Clone, Debug)]
-pub struct Configuration {
-    /// Raft's part.
-    pub conf_state: proto::ConfState,
-    /// Members and their addresses.
-    pub region: Region,
-    /// The first node that the change names, for the response.
-    pub store: StoreId,
-}
 
 /// A node of the cluster, as the Region's descriptor has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -201,7 +189,7 @@ impl Peer {
         }
         match self.plan(change) {
             Ok(ConfChangePlan::Done(store)) => {
-                let mut response = answer(store);
+                let mut response = membership_response(store);
                 bind_resp_term(&mut response, self.term());
                 callback(Ok(response));
             }
@@ -632,14 +620,6 @@ pub(crate) fn change_of_one(
         replica_id,
     };
     MembershipChange { steps: vec![step] }
-}
-
-/// The response to a membership change.
-pub(crate) fn answer(store: StoreId) -> RaftCmdResponse {
-    RaftCmdResponse {
-        store_id: store.get(),
-        ..RaftCmdResponse::default()
-    }
 }
 
 /// The Region after a change: its peers are those of Raft's configuration.

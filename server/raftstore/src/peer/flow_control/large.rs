@@ -2,7 +2,7 @@
 //!
 //! Heartbeats have their own connection, but they still share the network and the CPU with the entry. Below
 //! [`FLOW_CONTROL`](storage::level::FLOW_CONTROL) they wait behind it. This must not be mistaken for a failure. So before such an entry,
-//! the leader sends a heartbeat that reports a longer round trip. That raises the followers' election timeout ([`crate::election`]). The
+//! the leader sends a heartbeat that reports a longer round trip. That raises the followers' election timeout ([`crate::peer::election`]). The
 //! leader does not step down over silent followers until the entry is committed or its time is up. Leases do not get longer: they count
 //! from answered heartbeats.
 //!
@@ -20,9 +20,9 @@ use storage::peer_storage::{LARGE_ENTRY_BYTES, LargeEntry};
 use storage::proto::command::RaftCmdRequest;
 
 use crate::config::PeerConfig;
-use crate::election::ROUND_TRIPS;
 use crate::error::{Error, Result};
 use crate::peer::Peer;
+use crate::peer::election::ROUND_TRIPS;
 use crate::time::clock::Now;
 
 /// The lowest expected speed of sending and syncing an entry: that of a slow disk that all nodes share.

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use storage::proto::command::{Connectivity, RaftMessage};
 
-use crate::election::disk::SLOW_US;
+use crate::peer::election::disk::SLOW_US;
 
 /// Another voter's disk or network must be faster by this factor.
 const FASTER_TIMES: u64 = 4;

@@ -7,9 +7,6 @@
 //! a higher index, regardless of its term. A voter with a longer log from an older term would then refuse the only electable candidate for
 //! ever.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
-
 use base::config::replication::LAST_RESORT;
 use raft::StateRole;
 use storage::ids::FIRST_REGION;
@@ -21,26 +18,6 @@ const MOST_UNAPPLIED: u64 = 64;
 
 /// Election timeouts without a leader for which a voter of last resort asks for no votes.
 const STAND_BACK_ELECTIONS: usize = 2;
-
-/// This node's priority, as the operator last set it. Clones share the value.
-#[derive(Clone, Debug, Default)]
-pub struct SharedPriority(Arc<AtomicI64>);
-
-impl SharedPriority {
-    /// Creates the shared value.
-    pub fn new(priority: i64) -> Self {
-        Self(Arc::new(AtomicI64::new(priority)))
-    }
-
-    /// Changes the priority.
-    pub fn set(&self, priority: i64) {
-        self.0.store(priority, Ordering::Relaxed);
-    }
-
-    pub(crate) fn get(&self) -> i64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
 
 impl Peer {
     /// This Peer's priority. Outside the Root only [`LAST_RESORT`] counts, because the other Regions' leaders are spread over all nodes.

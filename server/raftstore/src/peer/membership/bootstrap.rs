@@ -33,7 +33,6 @@
 //! A node that joins later is admitted from the start: the log makes it a voter, and ids are never reused.
 
 mod advice;
-mod gate;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,11 +42,11 @@ use storage::ids::{PeerId, StoreId};
 use storage::proto::command::{BootstrapMessage, RaftMessage};
 use storage::proto::store::{self as pb, BootstrapState, ClusterIdentity, StoreBirth};
 
-pub use self::gate::{BootstrapGate, BootstrapWait};
-use crate::membership::Members;
 use crate::peer::Peer;
+use crate::peer::membership::Members;
 use crate::peer::ready::Outbox;
 use crate::peer::step::StepResult;
+use crate::shared::gate::BootstrapGate;
 use crate::time::clock::Now;
 
 /// Ticks between two rounds of questions.
@@ -107,7 +106,7 @@ impl Bootstrap {
         self.state.admitted && !self.waits_alone
     }
 
-    /// The cluster's identity, which may not be saved yet: see [`crate::membership::identity`].
+    /// The cluster's identity, which may not be saved yet: see [`crate::peer::membership::identity`].
     pub(crate) fn identity(&self) -> Option<ClusterIdentity> {
         self.state.identity
     }
@@ -403,7 +402,10 @@ impl Peer {
     /// Called when a write has ended that may have had the bootstrap state.
     pub(crate) fn on_bootstrap_saved(&self) {
         if self.is_root() && !self.bootstrap.is_dirty && !self.unpersisted.holds_all_messages() {
-            self.config.identity.follow(&self.bootstrap);
+            (self.config.identity).follow(
+                self.bootstrap.identity(),
+                self.bootstrap.former_cluster_ids(),
+            );
         }
     }
 

@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 
 use storage::proto::command::RaftMessage;
 
-use crate::catch_up::SECOND_NS;
 use crate::peer::Peer;
+use crate::peer::catch_up::SECOND_NS;
 use crate::time::clock::Now;
 
 /// Long enough for several elections. An answer counts for as long.

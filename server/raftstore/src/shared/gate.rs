@@ -59,13 +59,13 @@ impl BootstrapGate {
     }
 
     /// The reason for the hold, and whether there is an order.
-    pub(super) fn read(&self) -> (Option<String>, bool) {
+    pub(crate) fn read(&self) -> (Option<String>, bool) {
         let state = self.0.lock();
         (state.hold.clone(), state.is_ordered)
     }
 
     /// `None` means that the node is admitted.
-    pub(super) fn publish(&self, wait: Option<BootstrapWait>) {
+    pub(crate) fn publish(&self, wait: Option<BootstrapWait>) {
         let mut state = self.0.lock();
         if wait.is_none() {
             state.hold = None;

@@ -5,7 +5,7 @@
 
 use raft::eraftpb::ConfState;
 
-use crate::membership::Members;
+use crate::peer::membership::Members;
 use crate::peer::{Peer, peer_of};
 
 /// Raft's ids, ascending in each list.
