@@ -28,6 +28,9 @@ const GENERATED: &[&str] = &["target", "data"];
 /// Lines beyond which a file is split.
 const MAX_LINES: usize = 900;
 
+/// The most fields of the Raft core's `Peer`.
+const MAX_PEER_FIELDS: usize = 40;
+
 /// Marks of unfinished work, in two parts so that this file does not hold them.
 const MARKS: &[(&str, &str)] = &[
     ("TO", "DO"),
@@ -353,6 +356,11 @@ fn only_its_own_module_reaches_into_a_peer() {
     let fields: Vec<_> = lines.filter(|line| !line.starts_with("//")).collect();
     let public = fields.iter().find(|field| field.starts_with("pub"));
     assert_eq!(public, None, "the fields of Peer are private");
+    assert!(
+        fields.len() <= MAX_PEER_FIELDS,
+        "Peer has {} fields: group some by their lifetime",
+        fields.len()
+    );
 }
 
 #[test]

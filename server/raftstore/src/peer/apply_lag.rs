@@ -42,9 +42,7 @@ impl ApplyLag {
 impl Peer {
     /// The lag that a member has last reported to this leader. An earlier release reports none.
     pub(crate) fn apply_lag_ms_of(&self, member: u64) -> u64 {
-        self.followers
-            .report(member)
-            .map_or(0, |it| it.apply_lag_ms)
+        self.report_of(member).map_or(0, |it| it.apply_lag_ms)
     }
 
     pub(crate) fn keeps_up_with_applying(&self, member: u64) -> bool {

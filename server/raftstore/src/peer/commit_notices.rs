@@ -57,9 +57,9 @@ impl Peer {
 
     /// Caps the commit index of an outgoing message. Returns `None` if the message is delayed.
     pub(crate) fn limit_to_applied(&mut self, mut message: Message) -> Option<Message> {
-        if !self.is_leader() {
+        let Some(leader) = &self.leader else {
             return Some(message);
-        }
+        };
         let (applied, notices) = (self.applied.get(), &mut self.notices);
         message.commit = message.commit.min(applied.max(notices.urgent));
         match message.get_msg_type() {
@@ -69,9 +69,7 @@ impl Peer {
                 }
             }
             // Raft does not use this field in a heartbeat. With it, a follower can tell that its log was rolled back.
-            MessageType::MsgHeartbeat
-                if self.term_start.is_some_and(|it| message.commit >= it.get()) =>
-            {
+            MessageType::MsgHeartbeat if message.commit >= leader.term_start.get() => {
                 message.log_term = message.term;
             }
             // A lower index would not do: the apply worker answers clients before it reports to this Peer.
@@ -104,7 +102,7 @@ impl Peer {
     /// The newest entry that another node may have executed before this leader: one of an earlier term, or one that was announced early.
     /// `None` unless this Peer leads.
     pub(crate) fn visible_elsewhere(&self) -> Option<LogIndex> {
-        let term_start = self.term_start.filter(|_| self.is_leader())?;
+        let term_start = self.leader.as_ref()?.term_start;
         Some(term_start.max(LogIndex(self.notices.urgent)))
     }
 

@@ -7,12 +7,13 @@
 
 use std::collections::BTreeMap;
 
-use keyspace::dataset::CheckCursor;
+use keyspace::dataset::{CheckCursor, Checked};
 use os::logging::list;
 use storage::ids::{LogIndex, PeerId};
 use storage::proto::command::StateCheck;
 
 use crate::peer::Peer;
+use crate::peer::membership::roles::Roles;
 use crate::peer::propose::Upkeep;
 use crate::time::clock::Now;
 
@@ -25,7 +26,7 @@ const TIMEOUT_INTERVALS: u32 = 4;
 /// After this many checks without another entry, a pass pauses until the next one. An idle cluster must not read all its data.
 const IDLE_CHECKS: u32 = 4;
 
-/// A leader's state of the consistency checks. It is reset in each term.
+/// A leader's state of the consistency checks.
 #[derive(Debug, Default)]
 pub(crate) struct Consistency {
     wait_ticks: u32,
@@ -58,13 +59,12 @@ enum ConsistencyResult {
 }
 
 impl Consistency {
-    /// Called when this Peer becomes leader.
-    pub(crate) fn on_lead(&mut self) {
-        *self = Self {
+    pub(crate) fn new() -> Self {
+        Self {
             wait_ticks: INTERVAL_TICKS,
             is_dirty: true,
             ..Self::default()
-        };
+        }
     }
 
     pub(crate) fn record(&mut self, member: PeerId, index: u64, digest: u64) {
@@ -98,48 +98,22 @@ impl Consistency {
             None => ConsistencyResult::Undecided,
         }
     }
-}
-
-impl Peer {
-    /// Called once a tick: a leader proposes the next check when the last one is compared.
-    pub(crate) fn tick_consistency(&mut self, now: Now) {
-        if !self.is_leader_and_applied() || self.is_alone() {
-            return;
-        }
-        self.consistency.wait_ticks = self.consistency.wait_ticks.saturating_sub(1);
-        if self.consistency.wait_ticks > 0 || self.is_changing() || self.stopped {
-            return;
-        }
-        self.consistency.wait_ticks = INTERVAL_TICKS;
-        if self.consistency.proposed.get() != 0 && !self.compare_last_check() {
-            return;
-        }
-        self.propose_check(now);
-    }
 
     /// Compares the digests of the last check. Returns false while the leader must still wait.
-    fn compare_last_check(&mut self) -> bool {
-        let proposed = self.consistency.proposed;
-        let Some(own) = self.checked.filter(|own| own.index == proposed) else {
-            // Not executed yet.
-            return self.applied >= proposed;
-        };
-        let me = self.config.peer;
-        self.consistency.record(me, own.index.get(), own.digest);
-        self.consistency.waited += 1;
-        let learners = [&self.roles.joining[..], &self.roles.observers].concat();
-        let may_wait = self.consistency.waited < TIMEOUT_INTERVALS;
-        match self
-            .consistency
-            .compare(proposed, &self.roles.voters, &learners)
-        {
+    fn compare_last_check(&mut self, me: PeerId, own: Checked, roles: &Roles) -> bool {
+        let proposed = self.proposed;
+        self.record(me, own.index.get(), own.digest);
+        self.waited += 1;
+        let learners = [&roles.joining[..], &roles.observers].concat();
+        let may_wait = self.waited < TIMEOUT_INTERVALS;
+        match self.compare(proposed, &roles.voters, &learners) {
             ConsistencyResult::Same => {}
             ConsistencyResult::Incomplete | ConsistencyResult::Majority(..) if may_wait => {
                 return false;
             }
             ConsistencyResult::Incomplete => {}
             ConsistencyResult::Majority(digest, others) => {
-                let reported = &self.consistency.reported;
+                let reported = &self.reported;
                 let wrong: Vec<&PeerId> = others
                     .iter()
                     .filter(|other| reported.get(other).is_some_and(|(at, _)| *at == proposed))
@@ -149,49 +123,83 @@ impl Peer {
                         "the data of nodes {} differs from that of a majority at log index {proposed}: they are told to stop",
                         list(wrong)
                     );
-                    (self.consistency.is_dirty, self.consistency.idle_checks) = (true, 0);
+                    (self.is_dirty, self.idle_checks) = (true, 0);
                 }
-                self.consistency.agreed = Some((proposed, digest));
+                self.agreed = Some((proposed, digest));
             }
             ConsistencyResult::Undecided => tracing::error!(
                 "the data of the nodes differs at log index {proposed}, and no majority agrees on one version. Compare \
                  RAFT.DIGEST of the nodes, keep a copy of each directory, and report it"
             ),
         }
-        self.consistency.from = own.next;
+        self.from = own.next;
         true
     }
 
-    fn propose_check(&mut self, now: Now) {
-        let last = LogIndex(self.raft.raft_log.last_index());
-        let consistency = &mut self.consistency;
-        if last != consistency.proposed {
-            (consistency.is_dirty, consistency.idle_checks) = (true, 0);
+    /// The check to propose after the entry at `last`; `None` while the checks pause.
+    fn next_check(&mut self, last: LogIndex) -> Option<StateCheck> {
+        if last != self.proposed {
+            (self.is_dirty, self.idle_checks) = (true, 0);
         }
-        let from = consistency.from;
-        if consistency.idle_checks >= IDLE_CHECKS
-            || (from == CheckCursor::default() && !std::mem::take(&mut consistency.is_dirty))
+        let from = self.from;
+        if self.idle_checks >= IDLE_CHECKS
+            || (from == CheckCursor::default() && !std::mem::take(&mut self.is_dirty))
         {
-            return;
+            return None;
         }
-        consistency.idle_checks += 1;
-        let (index, digest) = consistency.agreed.take().unwrap_or_default();
-        consistency.waited = 0;
-        let check = StateCheck {
+        self.idle_checks += 1;
+        let (index, digest) = self.agreed.take().unwrap_or_default();
+        self.waited = 0;
+        Some(StateCheck {
             from_slot: from.slot.into(),
             from_db: from.db.into(),
             from_hash: from.hash,
             agreed_index: index.get(),
             agreed_digest: digest,
-        };
-        if let Some(appended) = self.propose_work(Upkeep::Check(check), now) {
-            self.consistency.proposed = appended;
+        })
+    }
+}
+
+impl Peer {
+    /// Called once a tick: a leader proposes the next check when the last one is compared.
+    pub(crate) fn tick_consistency(&mut self, now: Now) {
+        if let Some(check) = self.due_check()
+            && let Some(appended) = self.propose_work(Upkeep::Check(check), now)
+            && let Some(leader) = &mut self.leader
+        {
+            leader.consistency.proposed = appended;
         }
+    }
+
+    fn due_check(&mut self) -> Option<StateCheck> {
+        if !self.is_leader_and_applied() || self.is_alone() {
+            return None;
+        }
+        let (is_busy, own) = (self.is_changing() || self.stopped, self.checked());
+        let consistency = &mut self.leader.as_mut()?.consistency;
+        consistency.wait_ticks = consistency.wait_ticks.saturating_sub(1);
+        if consistency.wait_ticks > 0 || is_busy {
+            return None;
+        }
+        consistency.wait_ticks = INTERVAL_TICKS;
+        let is_compared = match own.filter(|own| own.index == consistency.proposed) {
+            _ if consistency.proposed.get() == 0 => true,
+            Some(own) => consistency.compare_last_check(self.config.peer, own, &self.roles),
+            // Not executed yet.
+            None => self.applied >= consistency.proposed,
+        };
+        let last = LogIndex(self.raft.raft_log.last_index());
+        is_compared.then(|| consistency.next_check(last))?
+    }
+
+    /// The newest check that was executed here.
+    fn checked(&self) -> Option<Checked> {
+        self.executed?.checked
     }
 
     /// The index and digest of the last check, as a member reports them to its leader.
     pub(crate) fn found(&self) -> (u64, u64) {
-        self.checked
+        self.checked()
             .map_or((0, 0), |it| (it.index.get(), it.digest))
     }
 }

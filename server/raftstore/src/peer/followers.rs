@@ -49,7 +49,7 @@ impl FollowerReport {
     }
 }
 
-/// The records of all members, by Raft's id. Empty unless this Peer is the leader.
+/// The records of all members, by Raft's id.
 #[derive(Debug, Default)]
 pub(crate) struct Followers(BTreeMap<u64, FollowerState>);
 
@@ -69,10 +69,6 @@ impl Followers {
 
     pub(crate) fn retain(&mut self, is_member: impl Fn(u64) -> bool) {
         self.0.retain(|id, _| is_member(*id));
-    }
-
-    pub(crate) fn report(&self, member: u64) -> Option<&FollowerReport> {
-        self.get(member)?.report.as_ref()
     }
 
     /// The newest stamp that a member has echoed; `None` if it has not responded in this term.

@@ -25,6 +25,9 @@ const REST_AFTER_US: u64 = 2_000_000;
 /// The number of observers that get each heartbeat of the rotation.
 const TURN_OBSERVERS: usize = 8;
 
+/// Election timeouts without an answer after which a member counts as lost.
+const LOST_AFTER_ELECTIONS: u64 = 2;
+
 /// What a leader remembers of its heartbeats.
 #[derive(Debug, Default)]
 pub(crate) struct Heartbeats {
@@ -57,28 +60,33 @@ impl Heartbeats {
 impl Peer {
     /// Whether this Peer leads and rests. Then every member has answered the previous heartbeat, and no member is catching up.
     pub(crate) fn is_resting(&self) -> bool {
-        self.is_leader() && self.heartbeats.quiet_ticks >= self.config.ticks_of_us(REST_AFTER_US)
+        (self.leader.as_ref())
+            .is_some_and(|it| it.heartbeats.quiet_ticks >= self.config.ticks_of_us(REST_AFTER_US))
     }
 
     /// Ends a leader's rest, or puts it off.
     pub(crate) fn stay_awake(&mut self) {
-        self.heartbeats.quiet_ticks = 0;
+        if let Some(leader) = &mut self.leader {
+            leader.heartbeats.quiet_ticks = 0;
+        }
     }
 
     /// Called when a message to this member was lost. The member may be gone, or may restart and know no leader.
     pub(crate) fn await_answer_of(&mut self, member: u64) {
-        if self.is_leader() && self.progress_of(member).is_some() {
-            self.heartbeats.await_all([member], self.last_tick_ns);
+        if self.progress_of(member).is_some()
+            && let Some(leader) = &mut self.leader
+        {
+            leader.heartbeats.await_all([member], self.last_tick_ns);
             self.stay_awake();
         }
     }
 
     /// Called after each tick of Raft's clock.
     pub(crate) fn tick_heartbeats(&mut self, now: Now) {
-        if !self.is_leader() {
+        let Some(leader) = &mut self.leader else {
             return self.forget_silent_leader(now);
-        }
-        self.heartbeats.quiet_ticks += 1;
+        };
+        leader.heartbeats.quiet_ticks += 1;
         self.note_changes(now);
         if self.raft.election_elapsed == 0 && self.is_resting() {
             self.excuse_voters();
@@ -107,12 +115,15 @@ impl Peer {
             live_members_digest: self.live_members.digest(),
             sync_wanted: self.synced.wanted(),
         };
-        if std::mem::replace(&mut self.heartbeats.news, news) == news {
+        let Some(leader) = &mut self.leader else {
+            return;
+        };
+        if std::mem::replace(&mut leader.heartbeats.news, news) == news {
             return;
         }
         let (members, me) = (self.raft.prs(), self.config.peer.get());
         let others = members.iter().map(|(id, _)| *id).filter(|id| *id != me);
-        let heartbeats = &mut self.heartbeats;
+        let heartbeats = &mut leader.heartbeats;
         heartbeats
             .awaited
             .retain(|id, _| members.get(*id).is_some());
@@ -124,12 +135,17 @@ impl Peer {
     fn begin_turn(&mut self, now: Now) {
         let round_trip_us = self.longest_round_trip_us();
         let is_near = 2 * self.config.ticks_of_us(round_trip_us) <= self.config.heartbeat_ticks;
-        if !is_near || !self.heartbeats.awaited.is_empty() || !self.catch_ups.is_empty() {
-            self.stay_awake();
+        let turns_in_round = self.turns_in_round();
+        let Some(leader) = &mut self.leader else {
+            return;
+        };
+        let heartbeats = &mut leader.heartbeats;
+        if !is_near || !heartbeats.awaited.is_empty() || !self.catch_ups.is_empty() {
+            heartbeats.quiet_ticks = 0;
         }
         let (roles, me) = (&self.roles, self.config.peer.get());
-        self.heartbeats.turns += 1;
-        let turn = self.heartbeats.turns % self.turns_in_round();
+        heartbeats.turns += 1;
+        let turn = heartbeats.turns % turns_in_round;
         let observers = roles.observers.chunks(TURN_OBSERVERS).nth(turn);
         let asked = [
             &roles.voters[..],
@@ -137,7 +153,7 @@ impl Peer {
             observers.unwrap_or_default(),
         ];
         let others = asked.into_iter().flatten().copied().filter(|id| *id != me);
-        self.heartbeats.await_all(others, now.monotonic_ns);
+        heartbeats.await_all(others, now.monotonic_ns);
     }
 
     fn turns_in_round(&self) -> usize {
@@ -148,15 +164,25 @@ impl Peer {
     /// in that period. So voters that owe no response count as active.
     fn excuse_voters(&mut self) {
         for voter in &self.roles.voters {
-            if !self.heartbeats.awaited.contains_key(voter) {
+            if self.awaited_since_ns(*voter).is_none() {
                 self.raft.count_as_active(*voter);
             }
         }
     }
 
+    /// Since when this leader has waited for a member to show that it is up to date.
+    fn awaited_since_ns(&self, member: u64) -> Option<u64> {
+        self.leader
+            .as_ref()?
+            .heartbeats
+            .awaited
+            .get(&member)
+            .copied()
+    }
+
     /// Whether a heartbeat that Raft has made for this member is sent.
     pub(crate) fn is_heartbeat_due(&self, member: u64) -> bool {
-        !self.roles.observes(member) || self.heartbeats.awaited.contains_key(&member)
+        !self.roles.observes(member) || self.awaited_since_ns(member).is_some()
     }
 
     /// Records a member's heartbeat response, which carries its `commit` index.
@@ -166,18 +192,26 @@ impl Peer {
             && commit == log.committed
             && !has_gap
             && self.knows_live_members(member)
+            && let Some(leader) = &mut self.leader
         {
-            self.heartbeats.awaited.remove(&member);
+            leader.heartbeats.awaited.remove(&member);
         }
     }
 
-    /// The time from which a member's silence counts. Before that it was not asked, so it could not respond.
-    pub(crate) fn unasked_until_ns(&self, member: u64) -> u64 {
-        match self.heartbeats.awaited.get(&member) {
-            _ if !self.roles.observes(member) => self.lead_since_ns,
-            Some(since_ns) => *since_ns,
-            None => self.last_tick_ns,
-        }
+    /// Whether a Peer has responded to this leader lately. Raft's own `recent_active` is not usable: it is cleared at every quorum
+    /// check, so every member would seem lost for a moment.
+    pub(crate) fn answers(&self, id: u64) -> bool {
+        let Some(leader) = &self.leader else {
+            return false;
+        };
+        // Before this time the member was not asked, so it could not respond.
+        let asked_ns = match self.roles.observes(id) {
+            true => self.awaited_since_ns(id).unwrap_or(self.last_tick_ns),
+            false => leader.since_ns,
+        };
+        let heard_ns = leader.followers.echo_ns(id).unwrap_or(0);
+        let limit_ns = LOST_AFTER_ELECTIONS * self.config.min_timeout_ns();
+        id == self.config.peer.get() || heard_ns.max(asked_ns) + limit_ns >= self.last_tick_ns
     }
 
     /// Makes an observer forget a silent leader. An observer never campaigns, so Raft would keep that leader for ever.

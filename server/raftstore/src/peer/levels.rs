@@ -8,7 +8,6 @@
 //! node is enough to hold the whole cluster, and a leader of any version respects it.
 
 use os::logging::list;
-use storage::ids::LogIndex;
 use storage::level::{self, Level};
 use storage::proto::command::Request;
 
@@ -17,37 +16,19 @@ use crate::peer::Peer;
 use crate::peer::propose::Upkeep;
 use crate::time::clock::Now;
 
-/// A Peer's state about levels.
-#[derive(Debug, Default)]
-pub(crate) struct Levels {
-    /// The level as of the last executed entry.
-    pub(crate) in_force: Level,
-    /// Whether an entry was executed since the start. Until then, `in_force` is the lowest level, whatever the checkpoint says.
-    is_known: bool,
-    /// The last entry proposed to raise the level.
-    proposed: LogIndex,
-}
-
-impl Levels {
-    /// Called when this Peer becomes leader.
-    pub(crate) fn on_lead(&mut self) {
-        self.proposed = LogIndex(0);
-    }
-
-    pub(crate) fn on_applied(&mut self, in_force: Level) {
-        self.in_force = in_force;
-        self.is_known = true;
-    }
-}
-
 impl Peer {
+    /// The level as of the last executed entry. Until an entry is executed, it is the lowest level.
+    pub(super) fn level(&self) -> Level {
+        self.executed.map_or(level::FIRST, |it| it.level)
+    }
+
     /// The newest level that this node supports, which it reports to the leader.
     pub(crate) fn supported_level(&self) -> Level {
         let holds_upgrade = self.config.upgrade_hold.is_on();
-        if holds_upgrade && !self.levels.is_known {
+        if holds_upgrade && self.executed.is_none() {
             return level::FIRST;
         }
-        level::supported(self.config.executes, self.levels.in_force, holds_upgrade)
+        level::supported(self.config.executes, self.level(), holds_upgrade)
     }
 
     /// The newest level that a member supports; `None` if it has not reported yet.
@@ -55,7 +36,7 @@ impl Peer {
         if member == self.config.peer.get() {
             return Some(self.supported_level());
         }
-        self.followers.report(member).map(|it| it.executes)
+        self.report_of(member).map(|it| it.executes)
     }
 
     /// On a leader: whether all other members have reported in its term that they support this level.
@@ -67,10 +48,12 @@ impl Peer {
 
     /// Called once a tick: the Root's leader raises the level when all members support it. Other Regions get it with the catalog.
     pub(crate) fn tick_level(&mut self, now: Now) {
+        let Some(leader) = &self.leader else {
+            return;
+        };
         if !self.is_root()
-            || self.levels.in_force >= self.supported_level()
-            || !self.is_leader_and_applied()
-            || self.levels.proposed > self.applied
+            || self.level() >= self.supported_level()
+            || leader.level_change > self.applied
             || self.is_changing()
         {
             return;
@@ -80,10 +63,11 @@ impl Peer {
             .map(|(&member, _)| self.executes(member))
             .min()
             .flatten();
-        if let Some(level) = least.filter(|level| *level > self.levels.in_force)
+        if let Some(level) = least.filter(|level| *level > self.level())
             && let Some(index) = self.propose_work(Upkeep::RaiseLevel(level), now)
+            && let Some(leader) = &mut self.leader
         {
-            self.levels.proposed = index;
+            leader.level_change = index;
             tracing::info!("all nodes support level {level} of features, so these are turned on");
         }
     }
@@ -91,7 +75,7 @@ impl Peer {
     /// Checks that the level which a request needs is in force.
     pub(crate) fn check_level(&self, request: &Request) -> Result<()> {
         let needs = Level(request.needs_level);
-        if needs <= self.levels.in_force {
+        if needs <= self.level() {
             return Ok(());
         }
         let (mut older, mut is_settled) = (Vec::new(), self.is_leader_and_applied());

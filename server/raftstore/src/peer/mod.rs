@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `step`, `propose`, `read` | The inputs: messages, writes and reads |
 //! | `ready`, `persist`, `send`, `install`, `compact` | The outputs: Ready handling, messages, snapshots and log compaction |
+//! | `leader`, `followers`, `heartbeats`, `lease` | The state that lasts for one term of leadership, and the leader lease |
 //! | `election` | Leader election: timeouts, the policy for who should lead, and voters that may have lost the tail of their log |
 //! | `membership` | The bootstrap of a cluster, its identity, and later membership changes |
 //! | `flow_control` | When proposals become entries, and when entries are sent: windows, pacing and backpressure |
@@ -25,6 +26,8 @@ mod followers;
 mod heartbeats;
 mod idle;
 mod install;
+mod leader;
+mod lease;
 mod levels;
 pub(crate) mod membership;
 mod memory_only;
@@ -35,16 +38,14 @@ mod raft_node;
 pub(crate) mod read;
 pub(crate) mod ready;
 mod send;
-mod stale;
 pub(crate) mod status;
 pub(crate) mod step;
 mod synced;
+mod uncommitted;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use keyspace::dataset::Checked;
 use raft::eraftpb::MessageType;
 use raft::{Progress, StateRole};
 use state_machine::{Machine, Waits};
@@ -54,8 +55,7 @@ use storage::peer_storage::PeerStorage;
 use storage::proto::store::Region;
 use tracing::Span;
 
-use crate::apply::timeline::{Timeline, WritingTime};
-use crate::apply::{Applied, Callback};
+use crate::apply::Applied;
 use crate::config::PeerConfig;
 use crate::error::Error;
 use crate::logger::region_span;
@@ -64,22 +64,20 @@ use crate::peer::catch_up::CatchUps;
 use crate::peer::catch_up::transfer::Transfers;
 use crate::peer::clocks::Clocks;
 use crate::peer::commit_notices::CommitNotices;
-use crate::peer::consistency::Consistency;
 use crate::peer::cut::Stops;
 use crate::peer::election::disk::Disks;
 use crate::peer::election::leadership::LeadershipPolicy;
 use crate::peer::election::lost_tail::LostTail;
 use crate::peer::election::{Election, ElectionContext};
 use crate::peer::flow_control::FlowControl;
-use crate::peer::followers::Followers;
-use crate::peer::heartbeats::Heartbeats;
 use crate::peer::install::Installation;
-use crate::peer::levels::Levels;
+use crate::peer::leader::LeaderState;
+use crate::peer::lease::Loyalty;
+use crate::peer::membership::Members;
 use crate::peer::membership::bootstrap::Bootstrap;
 use crate::peer::membership::identity::Identities;
 use crate::peer::membership::live_members::LiveMembers;
 use crate::peer::membership::roles::Roles;
-use crate::peer::membership::{Members, PendingRemovals};
 use crate::peer::memory_only::MemoryOnlyState;
 use crate::peer::parked::Parked;
 use crate::peer::persist::Unpersisted;
@@ -87,20 +85,11 @@ use crate::peer::propose::PendingProposals;
 use crate::peer::raft_node::RaftNode;
 use crate::peer::read::PendingReads;
 use crate::peer::synced::Synced;
+use crate::peer::uncommitted::Uncommitted;
 use crate::shared::lease::Lease;
 use crate::shared::log_pin::LogPin;
 use crate::time::LogicalTime;
 use crate::time::clock::Now;
-
-/// An entry that this Peer appended as a leader, and whose outcome it does not know yet.
-struct UncommittedEntry {
-    index: LogIndex,
-    term: Term,
-    callbacks: Vec<Callback>,
-    /// The positions in `callbacks` of blocking commands. Each may have popped an element that only its reply contains.
-    pops: Vec<usize>,
-    timeline: Timeline,
-}
 
 /// The role, term and leader that were seen last, to notice a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,8 +103,7 @@ struct SeenLeadership {
 ///
 /// Invariants, asserted where they could break:
 /// - `applied <= commit <= last_index` (`PeerStorage` lists the invariants of the log);
-/// - every index in `pending` was appended by this Peer in the term noted with it, and those of one term are in order. When it leads
-///   again, those of the former term may have greater indexes than newer ones;
+/// - `leader` is `Some` exactly while Raft leads, and belongs to Raft's present term;
 /// - the lease is published only while this Peer leads, has applied the first entry of its term, and has not started a
 ///   transfer in it.
 pub struct Peer {
@@ -123,16 +111,15 @@ pub struct Peer {
     /// Names the Region in log lines.
     span: Span,
     raft: RaftNode,
-    followers: Followers,
+    leader: Option<LeaderState>,
     flow: FlowControl,
     pending_proposals: PendingProposals,
     parked: Parked,
     stops: Stops,
-    pending: VecDeque<UncommittedEntry>,
+    uncommitted: Uncommitted,
     reads: PendingReads,
     /// The blocked clients. Their commands are proposed right after the writes that they wait for.
     waits: Arc<Waits>,
-    leaving: PendingRemovals,
     /// Whether some keys may be only on disk: [`Machine::may_be_cold`].
     may_be_cold: Arc<AtomicBool>,
     log_pin: Option<LogPin>,
@@ -142,6 +129,8 @@ pub struct Peer {
     time: Arc<LogicalTime>,
     clocks: Clocks,
     applied: LogIndex,
+    /// The Region's state after the last executed entry. `None` until one is executed, whatever the checkpoint says.
+    executed: Option<Applied>,
     apply_lag: ApplyLag,
     unpersisted: Unpersisted,
     installation: Option<Installation>,
@@ -149,38 +138,23 @@ pub struct Peer {
     /// The members in the current configuration.
     members: Arc<Members>,
     roles: Roles,
-    /// Whether the Region serves any slot, as of the last executed entry.
-    has_slots: bool,
     seen: SeenLeadership,
     lease: Arc<Lease>,
-    /// The term, id and newest stamp of the leader that was heard last.
-    heard: Option<(u64, u64, u64)>,
-    /// Index of the first entry of the term that this Peer leads, or of the Reset after it.
-    term_start: Option<LogIndex>,
-    /// When this Peer began to lead, and when it last ticked, by the monotonic clock.
-    lead_since_ns: u64,
+    loyalty: Loyalty,
+    /// When this Peer last ticked, by the monotonic clock.
     last_tick_ns: u64,
-    elections: u64,
     election: Election,
-    heartbeats: Heartbeats,
     leadership: LeadershipPolicy,
-    consistency: Consistency,
     disks: Disks,
     bootstrap: Bootstrap,
     identities: Identities,
     lost_tail: LostTail,
     catch_ups: CatchUps,
     transfers: Transfers,
-    writing: WritingTime,
     synced: Synced,
-    levels: Levels,
     notices: CommitNotices,
     memory_only: MemoryOnlyState,
     live_members: LiveMembers,
-    /// The newest check that was executed here.
-    checked: Option<Checked>,
-    votes_refused_until_ns: u64,
-    stale_deadline_ns: Option<u64>,
 }
 
 impl Peer {
@@ -204,56 +178,45 @@ impl Peer {
             leader: raft.leader_id,
         };
         let mut peer = Self {
-            votes_refused_until_ns: now.monotonic_ns + config.loyalty_ns(),
             span: region_span(config.region),
             raft,
-            followers: Followers::default(),
+            leader: None,
             flow: FlowControl::default(),
             pending_proposals: PendingProposals::default(),
             parked: Parked::default(),
             stops: Stops::default(),
-            pending: VecDeque::new(),
+            uncommitted: Uncommitted::default(),
             reads: PendingReads::new(mix(config.seed)),
             waits: Arc::default(),
-            leaving: PendingRemovals::default(),
             may_be_cold: Arc::default(),
             log_pin: None,
             all_matched: LogIndex(0),
             time: Arc::default(),
             clocks: Clocks::default(),
             applied,
+            executed: None,
             apply_lag: ApplyLag::default(),
             unpersisted: Unpersisted::default(),
             installation: None,
             stopped: false,
             members: Arc::default(),
             roles: Roles::default(),
-            has_slots: false,
             seen,
             lease,
-            heard: None,
-            term_start: None,
-            lead_since_ns: 0,
+            loyalty: Loyalty::after_start(&config, now),
             last_tick_ns: now.monotonic_ns,
-            elections: 0,
             election: Election::default(),
-            heartbeats: Heartbeats::default(),
             leadership: LeadershipPolicy::default(),
-            consistency: Consistency::default(),
             disks: Disks::default(),
             bootstrap,
             identities: Identities::default(),
             lost_tail: LostTail::default(),
             catch_ups: CatchUps::default(),
             transfers: Transfers::default(),
-            writing: WritingTime::default(),
             synced: Synced::default(),
-            levels: Levels::default(),
             notices: CommitNotices::default(),
             memory_only: MemoryOnlyState::default(),
             live_members: LiveMembers::default(),
-            checked: None,
-            stale_deadline_ns: None,
             config,
         };
         peer.note_members();
@@ -316,7 +279,7 @@ impl Peer {
 
     /// When this Peer has to be driven although nothing has arrived, to propose or to send what waits.
     pub(crate) fn due_ns(&self) -> Option<u64> {
-        self.flow.due_ns()
+        self.leader.as_ref()?.flow.due_ns()
     }
 
     /// Raft's log and state.
@@ -336,13 +299,19 @@ impl Peer {
 
     /// True while this Peer leads in its present term.
     pub fn is_leader(&self) -> bool {
-        self.raft.state == StateRole::Leader
+        let leads = self.leader.is_some();
+        debug_assert_eq!(
+            leads,
+            self.raft.state == StateRole::Leader,
+            "`observe` follows every call into Raft"
+        );
+        leads
     }
 
     /// True when this Peer leads and has applied the first entry of its term: its memory holds everything that was ever
     /// acknowledged.
     pub fn is_leader_and_applied(&self) -> bool {
-        self.is_leader() && self.term_start.is_some_and(|start| self.applied >= start)
+        (self.leader.as_ref()).is_some_and(|it| self.applied >= it.term_start)
     }
 
     /// True while no other Peer has a vote: then an entry is committed when this Peer has persisted it.
@@ -395,9 +364,7 @@ impl Peer {
         self.lease.set(0);
         self.pending_proposals.refuse(&Error::Stopped);
         self.parked.refuse(&Error::Stopped);
-        for callback in self.pending.drain(..).flat_map(|pending| pending.callbacks) {
-            callback(Err(Error::StaleCommand));
-        }
+        self.uncommitted.give_up(None);
         self.reads.fail_all(&Error::Stopped);
     }
 
@@ -450,7 +417,7 @@ impl Peer {
     pub fn report_unreachable(&mut self, store: StoreId) {
         self.raft.report_unreachable(peer_of(store));
         // The node may restart, with an empty list.
-        if let Some(follower) = self.followers.get_mut(peer_of(store)) {
+        if let Some(follower) = self.follower_mut(peer_of(store)) {
             follower.live_members_digest = None;
         }
         self.await_answer_of(peer_of(store));
@@ -478,7 +445,6 @@ impl Peer {
         let moment = ElectionContext {
             silent_ticks: raft.election_elapsed,
             term: raft.term,
-            elections: self.elections,
         };
         if !self.election.is_due(&self.config, self.voters(), moment) {
             return;
@@ -492,13 +458,7 @@ impl Peer {
 
     /// Records that a task was executed. `now` must have been read after the execution.
     pub fn on_applied(&mut self, applied: Applied, now: Now) {
-        let Applied {
-            index,
-            now_ms,
-            checked,
-            level,
-            has_slots,
-        } = applied;
+        let index = applied.index;
         assert!(
             index >= self.applied,
             "applied went back from {} to {index}",
@@ -512,10 +472,8 @@ impl Peer {
             return;
         }
         self.applied = index;
-        self.checked = checked;
-        self.levels.on_applied(level);
-        self.has_slots = has_slots;
-        self.time.observe(now_ms, now);
+        self.executed = Some(applied);
+        self.time.observe(applied.now_ms, now);
         self.raft.advance_apply_to(index.get());
         self.raft.storage_mut().set_applied(index);
         self.release_reads();
@@ -538,111 +496,29 @@ impl Peer {
         }
         let before = std::mem::replace(&mut self.seen, seen);
         if matches!(seen.role, StateRole::PreCandidate | StateRole::Candidate) {
-            self.elections += 1;
+            self.election.on_campaign();
         }
         if seen.role == StateRole::PreCandidate {
             self.live_members.on_silence();
         }
         self.draw_election_timeout();
-        let led = before.role == StateRole::Leader;
-        let leads_anew = seen.role == StateRole::Leader && !(led && before.term == seen.term);
-        if led && seen.role != StateRole::Leader {
-            self.on_step_down(now);
-        }
+        let leads = seen.role == StateRole::Leader;
+        self.end_leadership(leads, now);
         if seen.leader != 0 && (seen.leader, seen.term) != (before.leader, before.term) {
             self.election.on_leader();
-            (self.leadership).on_leader(!self.is_leader(), now.monotonic_ns);
+            self.leadership.on_leader(!leads);
+            self.memory_only.contacts.clear();
         }
-        if leads_anew {
+        if leads {
             self.on_lead(now);
         }
         self.flow.on_leader_change();
         self.reads.on_leader_change();
     }
 
-    /// Called when this Peer has become the leader. Raft has just appended the empty entry that opens the term, and nothing else yet.
-    fn on_lead(&mut self, now: Now) {
-        self.followers = Followers::default();
-        self.lead_memory_only(now);
-        self.term_start = Some(LogIndex(self.raft.raft_log.last_index()));
-        self.lead_since_ns = now.monotonic_ns;
-        self.lease.set(0);
-        self.heartbeats = Heartbeats::default();
-        self.consistency.on_lead();
-        self.lost_tail.on_lead(self.raft.term);
-        self.levels.on_lead();
-        self.live_members.on_lead(self.config.store);
-        self.inherit_catch_ups(now);
-    }
-
-    fn on_step_down(&mut self, now: Now) {
-        self.followers = Followers::default();
-        self.term_start = None;
-        self.lease.set(0);
-        if self.leader_store().is_none() {
-            self.election.on_step_down();
-        }
-        self.on_leadership_end(now);
-        self.await_stale_proposals(now);
-    }
-
-    fn note_probe(&mut self, from: u64, term: u64, probe_ns: u64) {
-        if probe_ns == 0 {
-            return;
-        }
-        self.heard = Some(match self.heard {
-            Some((t, f, newest)) if (t, f) == (term, from) => (t, f, newest.max(probe_ns)),
-            _ => (term, from, probe_ns),
-        });
-    }
-
-    /// The stamps of an outgoing message: (probe, echo).
-    pub(crate) fn stamps(&self, message: &raft::eraftpb::Message, now: Now) -> (u64, u64) {
-        match message.get_msg_type() {
-            MessageType::MsgAppend | MessageType::MsgHeartbeat => (now.monotonic_ns, 0),
-            MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse => {
-                match self.heard {
-                    Some((term, from, newest)) if (term, from) == (message.term, message.to) => {
-                        (0, newest)
-                    }
-                    _ => (0, 0),
-                }
-            }
-            _ => (0, 0),
-        }
-    }
-
-    /// Publishes the current state of the lease.
-    pub(crate) fn publish_lease(&mut self, now: Now) {
-        let until_ns = self.lease_end_ns(now);
-        match self.leadership.has_begun_transfer() || self.has_notified_ahead() {
-            true => self.lease.set_suspended(until_ns),
-            false => self.lease.set(until_ns),
-        }
-    }
-
-    /// When the lease ends, ignoring any suspension; 0 without a lease.
-    fn lease_end_ns(&self, now: Now) -> u64 {
-        if !self.is_leader_and_applied() || self.stopped {
-            return 0;
-        }
-        if self.is_alone() {
-            return u64::MAX;
-        }
-        let me = self.config.peer.get();
-        let echo_ns = |voters| self.followers.quorum_echo_ns(voters, me, now.monotonic_ns);
-        let incoming = echo_ns(&self.roles.voters).unwrap_or(0);
-        let outgoing = echo_ns(&self.roles.outgoing).unwrap_or(u64::MAX);
-        match incoming.min(outgoing) {
-            0 => 0,
-            heard_ns => heard_ns + self.config.lease_ns(),
-        }
-    }
-
     /// Sets the election timeout of the present term and attempt. It replaces the one that Raft draws whenever it resets.
     fn draw_election_timeout(&mut self) {
-        let (term, elections) = (self.raft.term, self.elections);
-        let ticks = self.election.timeout_ticks(&self.config, term, elections);
+        let ticks = self.election.timeout_ticks(&self.config, self.raft.term);
         self.raft.set_election_timeout(ticks);
     }
 }

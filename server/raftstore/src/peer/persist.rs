@@ -171,7 +171,7 @@ impl Peer {
         let waiters = self.unpersisted.in_flight.take().unwrap_or_default();
         self.raft.on_persist_ready(waiters.ready);
         let written = self.written_last();
-        let newest_first = self.pending.iter_mut().rev();
+        let newest_first = self.uncommitted.entries.iter_mut().rev();
         for pending in newest_first.skip_while(|it| it.index > written) {
             if !pending.timeline.note_appended(now.monotonic_ns) {
                 break;

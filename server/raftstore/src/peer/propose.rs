@@ -24,7 +24,8 @@ use crate::error::{Error, Result};
 use crate::peer::election::disk::DiskRoom;
 use crate::peer::flow_control::MAX_ENTRY_BYTES;
 use crate::peer::parked::is_removal;
-use crate::peer::{Peer, UncommittedEntry, mix};
+use crate::peer::uncommitted::UncommittedEntry;
+use crate::peer::{Peer, mix};
 use crate::time::clock::Now;
 
 /// The context of an entry whose commands may take long: see [`crate::CommittedEntry::takes_long`].
@@ -358,7 +359,7 @@ impl Peer {
     }
 
     /// The leader that this Peer knows, unless it is itself.
-    fn other_leader(&self) -> Option<StoreId> {
+    pub(super) fn other_leader(&self) -> Option<StoreId> {
         self.leader_store()
             .filter(|&store| store != self.config.store)
     }
@@ -377,7 +378,7 @@ impl Peer {
         let takes_long = coalesced.requests.iter().any(|request| request.takes_long);
         // A witness executes these too, so they never become stubs.
         let is_for_witnesses = data.memory_only.is_some()
-            || (data.raise_level > 0 && self.levels.in_force >= MEMORY_ONLY)
+            || (data.raise_level > 0 && self.level() >= MEMORY_ONLY)
             || coalesced
                 .requests
                 .iter()
@@ -430,7 +431,7 @@ impl Peer {
             "Raft accepted a proposal without appending it"
         );
         if !coalesced.callbacks.is_empty() {
-            self.pending.push_back(UncommittedEntry {
+            self.uncommitted.entries.push_back(UncommittedEntry {
                 index,
                 term: self.term(),
                 callbacks: coalesced.callbacks,
@@ -458,41 +459,6 @@ impl Peer {
             may_run_again: true,
             ..self.config.limits.header()
         }
-    }
-
-    /// Takes the callbacks of the entry at (`index`, `term`). A proposal at `index` from another term has lost its place, and will never be
-    /// executed. A proposal still pending before `index` is covered by a snapshot, so its outcome is unknown to this Peer. The callbacks of
-    /// both kinds get an error.
-    pub(crate) fn take_callbacks(
-        &mut self,
-        index: LogIndex,
-        term: storage::ids::Term,
-    ) -> (Vec<Callback>, Timeline) {
-        let (mut found, mut at) = (Default::default(), 0);
-        while let Some(pending) = self.pending.get(at) {
-            if pending.index > index {
-                at += 1;
-                continue;
-            }
-            let Some(passed) = self.pending.remove(at) else {
-                break;
-            };
-            if (passed.index, passed.term) == (index, term) {
-                found = (passed.callbacks, passed.timeline);
-                continue;
-            }
-            let error = if passed.index == index {
-                Error::NotLeader {
-                    leader: self.other_leader(),
-                }
-            } else {
-                Error::StaleCommand
-            };
-            for callback in passed.callbacks {
-                callback(Err(error.clone()));
-            }
-        }
-        found
     }
 }
 

@@ -115,7 +115,7 @@ impl Peer {
                 self.take_callbacks(LogIndex(entry.index), Term(entry.term));
             timeline.note_committed(now.monotonic_ns);
             if !callbacks.is_empty() {
-                self.writing.add(&timeline);
+                self.uncommitted.writing.add(&timeline);
             }
             let configuration = match entry.get_entry_type() {
                 EntryType::EntryNormal => None,

@@ -13,9 +13,6 @@ use crate::peer::clocks::ClockApart;
 use crate::peer::membership::{Members, change_of_one};
 use crate::peer::{Peer, store_of};
 
-/// Election timeouts without an answer after which a member counts as lost.
-const LOST_AFTER_ELECTIONS: u64 = 2;
-
 /// The role of this node's Peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
@@ -228,12 +225,12 @@ impl Peer {
             checkpoint_index: storage.checkpoint_index(),
             synced_index: self.synced.own(),
             majority_synced_index: self.majority_synced(),
-            checked_index: self.checked.map_or(LogIndex(0), |checked| checked.index),
+            checked_index: LogIndex(self.found().0),
             log_bytes: storage.log_bytes(),
             peers: self.progress(),
             catching_up: self.catching_up(),
             slowed_to: self.slowed_to(),
-            writing_ns: self.writing.total_ns,
+            writing_ns: self.uncommitted.writing.total_ns,
             live_members: self.live_members.stores().clone(),
             epoch: storage.region().epoch.unwrap_or_default(),
             voters: self.voters().len(),
@@ -244,15 +241,6 @@ impl Peer {
             identity: self.config.identity.settled(),
             foreign: self.foreign_members(),
         }
-    }
-
-    /// Whether a Peer has responded to this leader lately. Raft's own `recent_active` is not usable: it is cleared at every quorum
-    /// check, so every member would seem lost for a moment.
-    pub(crate) fn answers(&self, id: u64) -> bool {
-        let heard_ns = self.followers.echo_ns(id).unwrap_or(0);
-        let limit_ns = LOST_AFTER_ELECTIONS * self.config.min_timeout_ns();
-        id == self.config.peer.get()
-            || heard_ns.max(self.unasked_until_ns(id)) + limit_ns >= self.last_tick_ns
     }
 
     fn progress(&self) -> Vec<PeerProgress> {

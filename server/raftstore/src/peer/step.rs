@@ -9,9 +9,6 @@ use crate::peer::followers::FollowerReport;
 use crate::peer::{Peer, asks_for_a_vote};
 use crate::time::clock::Now;
 
-/// The context that the `raft` crate gives to the votes of a transfer of leadership.
-const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
-
 /// The kinds of messages that only a leader sends.
 const OF_LEADERS: [MessageType; 3] = [
     MessageType::MsgAppend,
@@ -110,8 +107,9 @@ impl Peer {
         }
         self.on_snapshot_arrival(&message, envelope.arrival, now);
         self.on_live_members(&message, envelope);
-        (self.step_raft(message, envelope, now)).map_err(|_| "refused by Raft")?;
+        let stepped = self.step_raft(message, envelope, now);
         self.observe(now);
+        stepped.map_err(|_| "refused by Raft")?;
 
         let Header { from, term, .. } = header;
         let is_of_term = term == self.raft.term;
@@ -169,14 +167,6 @@ impl Peer {
             .map_or(Ok(()), Err)
     }
 
-    /// A restarted voter may have promised loyalty to a leader that it no longer knows. So it refuses all votes until such a promise has
-    /// certainly expired. Votes for a leader transfer are allowed, because the leader itself has ended the promise.
-    fn may_vote(&self, message: &Message, now: Now) -> bool {
-        !asks_for_a_vote(message.get_msg_type())
-            || now.monotonic_ns >= self.votes_refused_until_ns
-            || &message.context[..] == CAMPAIGN_TRANSFER
-    }
-
     /// Gives a message to Raft, after the work that must see Raft's earlier state.
     fn step_raft(
         &mut self,
@@ -192,7 +182,9 @@ impl Peer {
             MessageType::MsgAppendResponse if is_to_leader => {
                 self.note_acknowledgement(&message, envelope.accepts_batches);
                 // It has just installed a partial snapshot, and must not pass for a complete replica until its next heartbeat response.
-                self.followers.entry(message.from).keys.is_witness |= envelope.is_witness;
+                if let Some(follower) = self.follower_entry(message.from) {
+                    follower.keys.is_witness |= envelope.is_witness;
+                }
             }
             MessageType::MsgHeartbeatResponse if is_to_leader => {
                 self.on_key_report(message.from, envelope);
@@ -229,19 +221,24 @@ impl Peer {
     /// Records what a member reports in a response that echoes one of this leader's stamps.
     fn on_follower_response(&mut self, header: Header, envelope: &RaftMessage, now: Now) {
         let Header { from, commit, .. } = header;
-        let follower = self.followers.entry(from);
+        let Some(leader) = &mut self.leader else {
+            return;
+        };
+        let follower = leader.followers.entry(from);
         follower.echo_ns = follower.echo_ns.max(envelope.probe_echo_ns);
         follower.synced = LogIndex(envelope.synced_index);
-        self.note_answer(from, envelope.is_stopping);
-        if header.kind == MessageType::MsgHeartbeatResponse {
-            let follower = self.followers.entry(from);
+        let answers_heartbeat = header.kind == MessageType::MsgHeartbeatResponse;
+        if answers_heartbeat {
             follower.report = Some(FollowerReport::of(envelope));
             (follower.round_trip).record(envelope.probe_echo_ns, now.monotonic_ns);
+            let (index, digest) = (envelope.checked_index, envelope.checked_digest);
+            leader.consistency.record(PeerId(from), index, digest);
+        }
+        self.note_answer(from, envelope.is_stopping);
+        if answers_heartbeat {
             self.on_voter_gap(from, envelope.gap, commit);
             self.note_heartbeat_answer(from, commit, envelope.gap.is_some());
             self.notices.record(PeerId(from), envelope.has_listeners);
-            let (index, digest) = (envelope.checked_index, envelope.checked_digest);
-            self.consistency.record(PeerId(from), index, digest);
         }
         self.publish_lease(now);
     }

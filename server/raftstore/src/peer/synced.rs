@@ -73,10 +73,7 @@ impl Peer {
 
     /// How much of this leader's log another member has on disk. Beyond its matched index, its entries may be different ones.
     pub(crate) fn synced_by(&self, member: u64) -> LogIndex {
-        let reported = self
-            .followers
-            .get(member)
-            .map_or(LogIndex(0), |it| it.synced);
+        let reported = self.follower(member).map_or(LogIndex(0), |it| it.synced);
         reported.min(LogIndex(
             self.progress_of(member).map_or(0, |it| it.matched),
         ))

@@ -176,8 +176,7 @@ impl Peer {
             return DiskRoom::None;
         }
         let own = self.disks.own_room;
-        let is_low =
-            |id: &u64| (self.followers.report(*id)).is_some_and(|it| it.fitness.is_disk_low);
+        let is_low = |id: &u64| self.report_of(*id).is_some_and(|it| it.fitness.is_disk_low);
         let low_voters = self.other_voters().filter(is_low);
         let low = low_voters.count() + usize::from(own < DiskRoom::Enough);
         let is_low = low > (self.voters().len().max(1) - 1) / 2;

@@ -59,37 +59,50 @@ pub(crate) struct LeadershipPolicy {
     is_majority_down: bool,
     measure_ns: u64,
     probation: Probation,
-    /// If a transfer has begun in the present term: the ticks since Raft has given it up.
-    transfer: Option<usize>,
     /// The target of the last transfer, until another node leads, and until when it is passed over.
     passed_over: Option<(u64, u64)>,
-    /// Since when this leader has had a defect.
-    defect_since_ns: Option<u64>,
     /// The earliest time for another transfer because of a defect.
     next_transfer_ns: u64,
-    /// The sum of the other voters' matched indexes, and since when this leader has waited for it to grow.
-    progress: (u64, u64),
     /// This Peer lets the others campaign first, until it knows a leader.
     pub(super) stands_back: bool,
     /// Ticks since this Peer last knew a leader.
     pub(super) leaderless_ticks: usize,
 }
 
-impl LeadershipPolicy {
-    /// Whether a transfer has begun in the term that this Peer leads.
+/// The policy's state for one term of leadership.
+#[derive(Debug)]
+pub(crate) struct Tenure {
+    /// If a transfer has begun: the ticks since Raft has given it up.
+    transfer: Option<usize>,
+    /// Since when this leader has had a defect.
+    defect_since_ns: Option<u64>,
+    /// The sum of the other voters' matched indexes, and since when this leader has waited for it to grow.
+    progress: (u64, u64),
+}
+
+impl Tenure {
+    pub(crate) fn new(now: Now) -> Self {
+        Self {
+            transfer: None,
+            defect_since_ns: None,
+            progress: (0, now.monotonic_ns),
+        }
+    }
+
     pub(crate) fn has_begun_transfer(&self) -> bool {
         self.transfer.is_some()
     }
+}
 
+impl LeadershipPolicy {
     pub(crate) fn is_on_probation(&self, now_ns: u64) -> bool {
         self.probation.is_on(now_ns)
     }
 
     /// Called when a leader is known. `is_other` is false if that is this Peer.
-    pub(crate) fn on_leader(&mut self, is_other: bool, now_ns: u64) {
-        (self.transfer, self.defect_since_ns, self.stands_back) = (None, None, false);
+    pub(crate) fn on_leader(&mut self, is_other: bool) {
+        self.stands_back = false;
         self.passed_over.take_if(|_| is_other);
-        self.progress = (0, now_ns);
     }
 }
 
@@ -108,9 +121,9 @@ impl Peer {
         }
     }
 
-    /// Called when this Peer has stopped leading.
-    pub(crate) fn on_leadership_end(&mut self, now: Now) {
-        let is_planned = self.leadership.transfer.take().is_some() || !self.raft.promotable();
+    /// Called when this Peer has stopped leading. Unless that was planned, it goes on probation.
+    pub(crate) fn judge_step_down(&mut self, was_transferring: bool, now: Now) {
+        let is_planned = was_transferring || !self.raft.promotable();
         if !is_planned && !self.leadership.is_majority_down {
             self.begin_probation("has lost the leadership", now);
         }
@@ -145,9 +158,9 @@ impl Peer {
     /// Called before Raft sees a request for a transfer. The lease ends for the rest of this term, because the target may be told to
     /// campaign at any later moment, and voters will follow it.
     pub(crate) fn begin_transfer(&mut self, to: u64, now: Now) {
-        if self.is_leader() {
+        if let Some(leader) = &mut self.leader {
             let until_ns = now.monotonic_ns + RETRY_TIMEOUTS * self.config.min_timeout_ns();
-            self.leadership.transfer = Some(0);
+            leader.tenure.transfer = Some(0);
             self.leadership.passed_over = Some((to, until_ns));
             self.lease.set(0);
         }
@@ -185,12 +198,12 @@ impl Peer {
             Some((voter, fitness, defect))
         });
         let best = better.max_by_key(|(_, fitness, defect)| fitness.rank(*defect));
-        let policy = &mut self.leadership;
+        let (policy, tenure) = (&mut self.leadership, &mut self.leader.as_mut()?.tenure);
         let Some((voter, fitness, defect)) = best else {
-            policy.defect_since_ns = None;
+            tenure.defect_since_ns = None;
             return self.preferred_successor(&own, now);
         };
-        let since_ns = *policy.defect_since_ns.get_or_insert(now.monotonic_ns);
+        let since_ns = *tenure.defect_since_ns.get_or_insert(now.monotonic_ns);
         let due_ns = match defect {
             Defect::SlowDisk | Defect::FullDisk => since_ns,
             Defect::SlowNetwork | Defect::Partitioned => since_ns + NETWORK_TIMEOUTS * timeout_ns,
@@ -207,7 +220,8 @@ impl Peer {
 
     /// The voter with the highest priority above this leader's. The lowest id wins a tie.
     fn preferred_successor(&self, own: &Fitness, now: Now) -> Option<u64> {
-        let settled_ns = self.lead_since_ns + SETTLE_TIMEOUTS * self.config.min_timeout_ns();
+        let settled_ns =
+            self.leader.as_ref()?.since_ns + SETTLE_TIMEOUTS * self.config.min_timeout_ns();
         if now.monotonic_ns < settled_ns && own.priority != LAST_RESORT {
             return None;
         }
@@ -228,7 +242,7 @@ impl Peer {
         let is_ready = self.has_caught_up(voter)
             && self.live_members.stores().contains(&store_of(voter))
             && !self.leadership.passed_over.is_some_and(is_passed_over);
-        is_ready.then_some(self.followers.report(voter)?.fitness)
+        is_ready.then_some(self.report_of(voter)?.fitness)
     }
 
     fn own_fitness(&self) -> Fitness {
@@ -253,7 +267,8 @@ impl Peer {
 
     fn renew_term_after_transfer(&mut self, now: Now) {
         let limit_ticks = TRANSFER_TIMEOUTS * self.election.min_timeout_ticks(&self.config);
-        let Some(abandoned_ticks) = &mut self.leadership.transfer else {
+        let tenure = self.leader.as_mut().map(|it| &mut it.tenure);
+        let Some(abandoned_ticks) = tenure.and_then(|it| it.transfer.as_mut()) else {
             return;
         };
         *abandoned_ticks += 1;
@@ -281,24 +296,27 @@ impl Peer {
         let has_reason = |voter| {
             self.is_witness(voter)
                 || self.catch_ups.contains_key(&store_of(voter))
-                || (self.followers.get(voter)).is_some_and(|it| it.window.is_reduced())
+                || self
+                    .follower(voter)
+                    .is_some_and(|it| it.window.is_reduced())
         };
         // A follower that catches up makes progress long before the next commit. One that is ahead of the commit index does not count.
         let matched = self
             .other_voters()
             .filter_map(|voter| self.progress_of(voter));
         let progress = matched.map(|it| it.matched.min(log.committed)).sum();
-        let (last_progress, since_ns) = self.leadership.progress;
-        if log.committed >= log.persisted
-            || progress != last_progress
-            || self.other_voters().any(has_reason)
-        {
-            self.leadership.progress = (progress, now.monotonic_ns);
+        let is_excused = log.committed >= log.persisted || self.other_voters().any(has_reason);
+        let Some(leader) = &mut self.leader else {
+            return false;
+        };
+        let (last_progress, since_ns) = leader.tenure.progress;
+        if is_excused || progress != last_progress {
+            leader.tenure.progress = (progress, now.monotonic_ns);
             return false;
         }
         let reports = self
             .other_voters()
-            .filter_map(|voter| self.followers.report(voter));
+            .filter_map(|voter| self.report_of(voter));
         let disk_us = reports.map(|it| it.fitness.disk_us).max().unwrap_or(0);
         let uncommitted_bytes = self.storage().log_bytes_after(LogIndex(log.committed));
         let limit_ns = STUCK_TIMEOUTS * self.config.min_timeout_ns()

@@ -69,7 +69,7 @@ pub(crate) struct LostTail {
 
 impl LostTail {
     /// Called when this Peer becomes leader.
-    pub(crate) fn on_lead(&mut self, term: u64) {
+    pub(crate) fn note_led_term(&mut self, term: u64) {
         self.led_term = term;
     }
 }
@@ -335,7 +335,7 @@ impl Peer {
                 None
             }
             MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse
-                if self.is_leader()
+                if let Some(leader) = &mut self.leader
                     && message.term == raft.term
                     && message.commit > raft.raft_log.last_index() =>
             {
@@ -343,7 +343,7 @@ impl Peer {
                     beyond: true,
                     ..LogGap::default()
                 };
-                self.followers.entry(message.from).gap = Some(reported);
+                leader.followers.entry(message.from).gap = Some(reported);
                 Some("from a voter that has committed more than this leader has")
             }
             _ => None,
@@ -406,7 +406,10 @@ impl Peer {
     /// Handles a voter's heartbeat response, which carries its `commit` index. At the first report of a gap, this leader resets its record
     /// of the voter's progress.
     pub(crate) fn on_voter_gap(&mut self, voter: u64, gap: Option<LogGap>, commit: u64) {
-        let reported = &mut self.followers.entry(voter).gap;
+        let Some(leader) = &mut self.leader else {
+            return;
+        };
+        let reported = &mut leader.followers.entry(voter).gap;
         let Some(LogGap { number, .. }) = gap else {
             *reported = None;
             return;
@@ -448,9 +451,7 @@ impl Peer {
     /// The reports on a gap and on the log's end that go with an outgoing message.
     pub(crate) fn gap_stamps(&self, message: &Message) -> (Option<LogGap>, Option<LogEnd>) {
         match message.get_msg_type() {
-            MessageType::MsgHeartbeat => {
-                (self.followers.get(message.to).and_then(|it| it.gap), None)
-            }
+            MessageType::MsgHeartbeat => (self.follower(message.to).and_then(|it| it.gap), None),
             MessageType::MsgHeartbeatResponse => {
                 let gap = self.lost_tail.gap.as_ref();
                 let reported = gap.map(|gap| LogGap {

@@ -76,6 +76,8 @@ enum ElectionReason {
 #[derive(Debug, Default)]
 pub(crate) struct Election {
     reason: Option<ElectionReason>,
+    /// The campaigns of this Peer since it started. Each draws another timeout.
+    campaigns: u64,
     /// Quick attempts since there was a leader.
     attempts: usize,
     /// Ticks since the last quick attempt, or since this Peer stepped down.
@@ -98,6 +100,11 @@ impl Election {
         self.reason = None;
         self.attempts = 0;
         self.silences_ticks = [0; 2];
+    }
+
+    /// Called when this Peer has become a candidate or a pre-candidate.
+    pub(crate) fn on_campaign(&mut self) {
+        self.campaigns += 1;
     }
 
     /// Called when this Peer steps down and knows no other leader.
@@ -151,7 +158,7 @@ impl Election {
         }
         let spacing_ticks = self.spacing_ticks(config);
         let again = || {
-            let drawn = draw(config, now.term, now.elections) as usize % (4 * spacing_ticks);
+            let drawn = draw(config, now.term, self.campaigns) as usize % (4 * spacing_ticks);
             self.since_attempt_ticks >= 2 * spacing_ticks + drawn
         };
         match self.reason {
@@ -178,9 +185,9 @@ impl Election {
     }
 
     /// The ticks of silence after which Raft campaigns by itself.
-    pub(crate) fn timeout_ticks(&self, config: &PeerConfig, term: u64, elections: u64) -> usize {
+    pub(crate) fn timeout_ticks(&self, config: &PeerConfig, term: u64) -> usize {
         let min_timeout_ticks = self.min_timeout_ticks(config);
-        let drawn = draw(config, term, elections) as usize % min_timeout_ticks;
+        let drawn = draw(config, term, self.campaigns) as usize % min_timeout_ticks;
         let ticks = min_timeout_ticks + drawn;
         assert!(ticks >= config.loyalty_ticks, "disloyal");
         ticks
@@ -216,14 +223,13 @@ pub(crate) struct ElectionContext {
     /// Ticks since the leader was heard, or since this Peer last voted or campaigned.
     pub(crate) silent_ticks: usize,
     pub(crate) term: u64,
-    pub(crate) elections: u64,
 }
 
 /// A pseudo-random number that differs for every term and attempt. It comes from the seed, not from the thread's randomness, so that a
 /// simulation is repeatable.
-fn draw(config: &PeerConfig, term: u64, elections: u64) -> u64 {
+fn draw(config: &PeerConfig, term: u64, campaigns: u64) -> u64 {
     let own = config.seed ^ config.peer.get().rotate_left(32);
-    mix(mix(own ^ term) ^ elections)
+    mix(mix(own ^ term) ^ campaigns)
 }
 
 /// A voter's position in the order of campaigns after the leader `gone` has died. All voters compute the same order, anew for each term.
@@ -275,7 +281,6 @@ mod tests {
             let now = ElectionContext {
                 silent_ticks: *silent_ticks,
                 term: 7,
-                elections: 0,
             };
             election.is_due(&config, voters, now)
         };
@@ -300,12 +305,12 @@ mod tests {
         let (config, mut election) = (config(2), Election::default());
         election.on_step_down();
         let mut attempts = 0;
-        for elections in 0..10_000 {
+        for _ in 0..10_000 {
+            election.on_campaign();
             election.tick(&config);
             let now = ElectionContext {
                 silent_ticks: 0,
                 term: 3,
-                elections,
             };
             if election.is_due(&config, &[1, 2, 3], now) {
                 election.on_attempt();
@@ -321,7 +326,6 @@ mod tests {
         let now = ElectionContext {
             silent_ticks: 100,
             term: 3,
-            elections: 0,
         };
         assert!(!election.is_due(&config, &[1, 2, 3], now));
     }

@@ -32,7 +32,7 @@ impl Peer {
 
     /// The priority that a member has reported to this leader. Without a report, it equals the leader's.
     pub(crate) fn priority_of(&self, member: u64) -> i64 {
-        let report = self.followers.report(member);
+        let report = self.report_of(member);
         report.map_or(self.priority(), |it| it.fitness.priority)
     }
 

@@ -47,7 +47,7 @@ impl Peer {
     /// The longest round trip to a voter, in microseconds. A leader sends it with its heartbeats.
     pub(crate) fn longest_round_trip_us(&self) -> u64 {
         let voters = self.voters().iter();
-        let all = voters.filter_map(|voter| Some(&self.followers.get(*voter)?.round_trip));
+        let all = voters.filter_map(|voter| Some(&self.follower(*voter)?.round_trip));
         longest_us(all, DOWN_AFTER_TIMEOUTS * self.config.min_timeout_ns())
     }
 }

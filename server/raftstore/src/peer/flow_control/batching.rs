@@ -24,16 +24,14 @@ const INTERVAL_NS: u64 = 2_000_000;
 const BATCH_BYTES: usize = 48 << 10;
 
 /// After a read has waited for its Peer, a follower wants each entry at once for this long.
-const AFTER_READ_NS: u64 = 1_000_000_000;
+pub(super) const AFTER_READ_NS: u64 = 1_000_000_000;
 
-/// The leader's batches, and the follower's agreement.
+/// The leader's batches.
 #[derive(Default)]
 pub(super) struct Batching {
     /// The voters whose acknowledgements have last arrived before the commit, newest first. With the leader they are a majority.
     fastest: VecDeque<u64>,
     followers: BTreeMap<u64, Follower>,
-    /// Until then this Peer does not agree.
-    has_readers_until_ns: u64,
 }
 
 #[derive(Default)]
@@ -86,11 +84,6 @@ impl Batching {
             is_due.then(|| it.take(now_ns))?
         })
     }
-
-    /// Notes that a read waits for this Peer.
-    pub(super) fn on_read(&mut self, now_ns: u64) {
-        self.has_readers_until_ns = now_ns + AFTER_READ_NS;
-    }
 }
 
 impl Peer {
@@ -98,12 +91,12 @@ impl Peer {
     pub(crate) fn accepts_batches(&self, now: Now) -> bool {
         !self.waits_for_disk()
             && !self.notices.has_listeners
-            && now.monotonic_ns >= self.flow.batching.has_readers_until_ns
+            && now.monotonic_ns >= self.flow.has_readers_until_ns
     }
 
     /// Takes a batch that must leave now.
     pub(crate) fn take_due_batch(&mut self, now: Now) -> Option<Message> {
-        self.flow.batching.take_due(now)
+        self.leader.as_mut()?.flow.batching.take_due(now)
     }
 
     /// Notes a response to an append of this leader's term. Call it before Raft sees the response.
@@ -112,7 +105,10 @@ impl Peer {
         if self.waits_for_disk() || !self.voters().contains(&from) {
             return;
         }
-        let batching = &mut self.flow.batching;
+        let Some(leader) = &mut self.leader else {
+            return;
+        };
+        let batching = &mut leader.flow.batching;
         batching.followers.entry(from).or_default().agrees = accepts_batches;
         if !response.reject && response.index > raft.raft_log.committed {
             batching.fastest.retain(|id| *id != from);
@@ -123,8 +119,10 @@ impl Peer {
 
     /// Takes an outgoing message, and returns those that leave now, in order.
     pub(crate) fn batch(&mut self, message: Message, now: Now) -> [Option<Message>; 2] {
-        let may_wait = !self.flow.batching.followers.is_empty() && self.may_wait(&message);
-        let Some(follower) = self.flow.batching.followers.get_mut(&message.to) else {
+        let may_wait =
+            (self.leader.as_ref()).is_some_and(|it| self.may_wait(&it.flow.batching, &message));
+        let batching = self.leader.as_mut().map(|it| &mut it.flow.batching);
+        let Some(follower) = batching.and_then(|it| it.followers.get_mut(&message.to)) else {
             return [None, Some(message)];
         };
         let rest = match may_wait && follower.agrees {
@@ -138,9 +136,9 @@ impl Peer {
         }
     }
 
-    fn may_wait(&self, message: &Message) -> bool {
-        let fastest = &self.flow.batching.fastest;
-        message.get_msg_type() == MessageType::MsgAppend
+    fn may_wait(&self, batching: &Batching, message: &Message) -> bool {
+        let fastest = &batching.fastest;
+        !batching.followers.is_empty() && message.get_msg_type() == MessageType::MsgAppend
             && fastest.len() == self.voters().len() / 2
             && !fastest.contains(&message.to)
             && self.raft.lead_transferee.is_none()

@@ -106,7 +106,7 @@ impl Peer {
             return;
         }
         for &voter in self.roles.voters.iter().chain(&self.roles.outgoing) {
-            let heard_ns = self.followers.echo_ns(voter);
+            let heard_ns = self.echo_ns_of(voter);
             if heard_ns.is_some_and(|heard_ns| heard_ns + min_timeout_ns >= now.monotonic_ns) {
                 self.raft.count_as_active(voter);
             }
@@ -115,20 +115,23 @@ impl Peer {
 
     /// The round trip that this leader reports while a large entry is under way; otherwise 0.
     pub(crate) fn announced_round_trip_us(&self) -> u64 {
-        self.flow.large.round_trip_us()
+        (self.leader.as_ref()).map_or(0, |it| it.flow.large.round_trip_us())
     }
 
     /// The round trip that stands for one election timeout while a link may be congested; otherwise 0.
     fn congested_round_trip_us(&self) -> u64 {
-        let mut followers = self.other_voters().filter_map(|id| self.followers.get(id));
+        let mut followers = self.other_voters().filter_map(|id| self.follower(id));
         let is_congested = followers.any(|it| it.window.bytes() >= CONGESTED_BYTES);
         u64::from(is_congested) * self.config.min_timeout_ns() / ROUND_TRIPS / 1_000
     }
 
     /// Called before an entry of size `bytes` is proposed at `index`.
     pub(crate) fn announce_large(&mut self, index: LogIndex, bytes: usize) {
-        if bytes >= LARGE_ENTRY_BYTES && self.is_leader() && !self.is_alone() {
-            self.flow.large = InFlightLargeEntry::new(index, bytes, &self.config);
+        if bytes >= LARGE_ENTRY_BYTES
+            && !self.is_alone()
+            && let Some(leader) = &mut self.leader
+        {
+            leader.flow.large = InFlightLargeEntry::new(index, bytes, &self.config);
             // The heartbeat leaves before the entry does.
             self.raft.ping();
         }
@@ -165,12 +168,13 @@ impl Peer {
 
     /// Called before each tick of Raft's clock. Counts all followers as active while a large entry is under way.
     pub(crate) fn tick_large_entry(&mut self) {
-        if self.flow.large.ticks == 0 {
+        let large = self.leader.as_mut().map(|it| &mut it.flow.large);
+        let Some(large) = large.filter(|it| it.ticks > 0) else {
             return;
-        }
-        self.flow.large.ticks -= 1;
-        if !self.is_leader() || self.raft.raft_log.committed >= self.flow.large.index.get() {
-            self.flow.large = InFlightLargeEntry::default();
+        };
+        large.ticks -= 1;
+        if self.raft.raft_log.committed >= large.index.get() {
+            *large = InFlightLargeEntry::default();
             return;
         }
         for &voter in self.roles.voters.iter().chain(&self.roles.outgoing) {

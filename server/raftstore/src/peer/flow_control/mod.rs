@@ -20,7 +20,7 @@ mod receiver;
 mod throttle;
 pub(crate) mod window;
 
-use batching::Batching;
+use batching::{AFTER_READ_NS, Batching};
 use large::InFlightLargeEntry;
 use pacing::Pacing;
 use receiver::Receiver;
@@ -44,37 +44,41 @@ pub(crate) const MAX_APPEND_BYTES: u64 = 1 << 20;
 /// Bytes of committed entries that one Ready hands to the apply worker.
 pub(crate) const MAX_COMMITTED_BYTES: u64 = 4 << 20;
 
-/// A Peer's state of flow control. The window of each follower is in its [`FollowerState`](crate::peer::followers::FollowerState).
+/// A Peer's state of flow control, in any role.
 #[derive(Default)]
 pub(crate) struct FlowControl {
-    pacing: Pacing,
     throttle: Throttle,
-    /// The end of the log when all windows were last filled.
-    offered_index: u64,
-    batching: Batching,
-    large: InFlightLargeEntry,
     receiver: Receiver,
+    /// Until then this Peer does not agree to batches.
+    has_readers_until_ns: u64,
 }
 
 impl FlowControl {
     /// Called when the role, the term or the leader has changed.
     pub(crate) fn on_leader_change(&mut self) {
-        self.pacing = Pacing::default();
-        self.offered_index = 0;
-        self.batching = Batching::default();
-    }
-
-    /// When the Peer has to be driven although nothing has arrived, to propose or to send what waits.
-    pub(crate) fn due_ns(&self) -> Option<u64> {
-        self.pacing
-            .due_ns
-            .into_iter()
-            .chain(self.batching.due_ns())
-            .min()
+        self.has_readers_until_ns = 0;
     }
 
     /// Notes that a read waits for this Peer.
     pub(crate) fn on_read(&mut self, now_ns: u64) {
-        self.batching.on_read(now_ns);
+        self.has_readers_until_ns = now_ns + AFTER_READ_NS;
+    }
+}
+
+/// A leader's state of flow control. The window of each follower is in its [`FollowerState`](crate::peer::followers::FollowerState).
+#[derive(Default)]
+pub(crate) struct LeaderFlow {
+    pacing: Pacing,
+    /// The end of the log when all windows were last filled.
+    offered_index: u64,
+    batching: Batching,
+    large: InFlightLargeEntry,
+}
+
+impl LeaderFlow {
+    /// When the next entry or batch is due.
+    pub(crate) fn due_ns(&self) -> Option<u64> {
+        let batch_ns = self.batching.due_ns();
+        self.pacing.due_ns.into_iter().chain(batch_ns).min()
     }
 }

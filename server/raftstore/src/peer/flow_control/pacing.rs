@@ -38,31 +38,32 @@ impl Peer {
     /// Returns how many of the pending proposals are to be proposed now. The caller must take them.
     #[inline]
     pub(crate) fn release_proposals(&mut self, now: Now) -> usize {
-        self.flow.pacing.due_ns = None;
-        if self.pending_proposals.is_empty() || self.stops.are_any(now.monotonic_ns) {
-            return 0;
+        let may_release =
+            !self.pending_proposals.is_empty() && !self.stops.are_any(now.monotonic_ns);
+        let due_ns = may_release.then(|| self.next_entry_ns()).flatten();
+        let is_due = due_ns.is_some_and(|due_ns| now.monotonic_ns >= due_ns);
+        if let Some(leader) = &mut self.leader {
+            let pacing = &mut leader.flow.pacing;
+            pacing.due_ns = due_ns.filter(|_| !is_due);
+            if is_due {
+                pacing.released_ns = now.monotonic_ns;
+            }
         }
-        match self.next_entry_ns() {
-            Some(due_ns) if now.monotonic_ns >= due_ns => {
-                self.flow.pacing.released_ns = now.monotonic_ns;
-                self.released_by_throttle(now)
-            }
-            due_ns => {
-                self.flow.pacing.due_ns = due_ns;
-                0
-            }
+        match is_due {
+            true => self.released_by_throttle(now),
+            false => 0,
         }
     }
 
     /// The earliest time for the next entry; `None` if it has to wait for a commit.
     fn next_entry_ns(&self) -> Option<u64> {
+        let Some(leader) = self.leader.as_ref().filter(|_| !self.is_stalled()) else {
+            // The proposals are rejected at once.
+            return Some(0);
+        };
         let log = &self.raft.raft_log;
         let in_flight = log.last_index() - log.committed.min(log.persisted);
-        let is_rejected = !self.is_leader() || self.is_stalled();
-        if in_flight < ENTRIES_IN_FLIGHT
-            || self.pending_proposals.bytes() >= GROUP_BYTES
-            || is_rejected
-        {
+        if in_flight < ENTRIES_IN_FLIGHT || self.pending_proposals.bytes() >= GROUP_BYTES {
             return Some(0);
         }
         if in_flight >= MAX_ENTRIES_IN_FLIGHT {
@@ -77,6 +78,6 @@ impl Peer {
         let interval_us =
             (round_trip_us / ENTRIES_PER_ROUND_TRIP).max(sync_us.max(MIN_INTERVAL_US));
         (round_trip_us >= SLOW_ROUND_TRIP_US)
-            .then_some(self.flow.pacing.released_ns + interval_us * 1_000)
+            .then_some(leader.flow.pacing.released_ns + interval_us * 1_000)
     }
 }

@@ -53,7 +53,7 @@ impl Peer {
         if append.entries.is_empty() {
             return;
         }
-        if self.levels.in_force < FLOW_CONTROL && self.requested_window(now) == Some(0) {
+        if self.level() < FLOW_CONTROL && self.requested_window(now) == Some(0) {
             // A huge entry costs too much to be sent again only because of the one before it.
             let is_huge = |bytes: usize| bytes as u64 > self.unapplied_bytes() / 2;
             if self.is_paused(now) || !append.entries.iter().any(|it| is_huge(it.data.len())) {

@@ -78,8 +78,8 @@ impl Peer {
     #[inline]
     pub(crate) fn send_new_entries(&mut self, now: Now) {
         let last_index = self.raft.raft_log.last_index();
-        if self.is_leader()
-            && std::mem::replace(&mut self.flow.offered_index, last_index) != last_index
+        if let Some(leader) = &mut self.leader
+            && std::mem::replace(&mut leader.flow.offered_index, last_index) != last_index
         {
             for member in self.other_members() {
                 self.fill_window(member, now);
@@ -95,10 +95,11 @@ impl Peer {
 
     /// Sends appends to a member until its window is closed, it has been sent the whole log, or entries must be read from disk.
     pub(crate) fn fill_window(&mut self, member: u64, now: Now) {
-        let (last_index, window) = (
-            self.raft.raft_log.last_index(),
-            &mut self.followers.entry(member).window,
-        );
+        let Some(leader) = &mut self.leader else {
+            return;
+        };
+        let last_index = self.raft.raft_log.last_index();
+        let window = &mut leader.followers.entry(member).window;
         let Some(progress) = self.raft.prs().get(member) else {
             return;
         };
@@ -164,13 +165,17 @@ impl Peer {
         if !is_heartbeat_response && kind != MessageType::MsgAppendResponse {
             return;
         }
-        self.followers.entry(member).window.requested_bytes = envelope.window_bytes;
+        if let Some(follower) = self.follower_entry(member) {
+            follower.window.requested_bytes = envelope.window_bytes;
+        }
         self.fill_window(member, now);
         // The member has seen a later message than an append that it has not acknowledged.
         let tick_ns = self.config.tick_ms * 1_000_000;
-        let window = &self.followers.entry(member).window;
+        let seen_ns = envelope.probe_echo_ns.saturating_sub(tick_ns);
         if is_heartbeat_response
-            && window.has_append_before(envelope.probe_echo_ns.saturating_sub(tick_ns))
+            && self
+                .follower(member)
+                .is_some_and(|it| it.window.has_append_before(seen_ns))
         {
             self.raft.send_empty_append(member);
         }

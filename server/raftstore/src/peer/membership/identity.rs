@@ -95,7 +95,7 @@ impl Peer {
             self.identities.foreign.remove(&sender);
             return false;
         }
-        let level = self.levels.in_force.max(self.storage().opened_level());
+        let level = self.level().max(self.storage().opened_level());
         let is_foreign_leader = kind().is_some_and(is_from_leader)
             && (theirs.number != 0 || level >= level::CLUSTER_IDENTITY);
         if !theirs.is_settled && !is_foreign_leader {

@@ -62,8 +62,8 @@ impl LiveMembers {
         }
     }
 
-    /// Called when this Peer becomes leader.
-    pub(crate) fn on_lead(&mut self, own: StoreId) {
+    /// Called when this Peer becomes leader. It keeps the list from now on.
+    pub(crate) fn inherit(&mut self, own: StoreId) {
         self.sender = None;
         self.set(own, !self.is_stopping);
     }
@@ -97,10 +97,7 @@ impl Peer {
 
     /// Whether a member has responded with the digest of the current list.
     pub(crate) fn knows_live_members(&self, member: u64) -> bool {
-        let digest = self
-            .followers
-            .get(member)
-            .and_then(|it| it.live_members_digest);
+        let digest = self.follower(member).and_then(|it| it.live_members_digest);
         digest == Some(self.live_members.digest)
     }
 
@@ -130,8 +127,10 @@ impl Peer {
             if digest == 0 {
                 self.live_members.replace(&envelope.live_members);
             }
-        } else if kind == MessageType::MsgHeartbeatResponse && self.is_leader() {
-            self.followers.entry(message.from).live_members_digest = Some(digest);
+        } else if kind == MessageType::MsgHeartbeatResponse
+            && let Some(follower) = self.follower_entry(message.from)
+        {
+            follower.live_members_digest = Some(digest);
         } else if votes.contains(&kind) && self.leader_store().is_none() {
             self.live_members.set(from, !envelope.is_stopping);
         }
@@ -161,7 +160,7 @@ impl Peer {
 
     /// Whether a member is live, or responds and only lacks data.
     pub(crate) fn is_active(&self, id: u64) -> bool {
-        let has_answered = self.followers.echo_ns(id).is_some();
+        let has_answered = self.echo_ns_of(id).is_some();
         id == self.config.peer.get()
             || self.live_members.stores.contains(&store_of(id))
             || (has_answered && self.answers(id) && self.lacks_data(id))

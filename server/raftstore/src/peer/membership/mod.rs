@@ -25,7 +25,7 @@ use raft::ProgressState;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType};
 use storage::ids::{LogIndex, PeerId, StoreId};
 use storage::proto::command::{
-    MemberAction, MemberStep, MembershipChange, MembershipEntry, Origin, RaftMessage, Request,
+    MemberAction, MemberStep, MembershipChange, MembershipEntry, RaftMessage, Request,
 };
 use storage::proto::raft as proto;
 use storage::proto::store::{Announced, Peer as RegionPeer, Region, StoreAddress};
@@ -35,7 +35,8 @@ use crate::apply::{Callback, Configuration, bind_resp_term, membership_response}
 use crate::error::Error;
 use crate::peer::election::disk::DiskRoom;
 use crate::peer::membership::roles::Roles;
-use crate::peer::{Peer, UncommittedEntry, peer_of};
+use crate::peer::uncommitted::UncommittedEntry;
+use crate::peer::{Peer, peer_of};
 use crate::time::clock::Now;
 
 /// The most entries that a learner may lack when it is promoted. It gets them before an election could need its vote.
@@ -155,13 +156,6 @@ fn next_store_id(region: &Region) -> u64 {
     region.next_store_id.max(greatest.map_or(0, |id| id + 1))
 }
 
-/// The nodes that a leader's newest change of members removes, and the term in which it was appended.
-#[derive(Default)]
-pub(crate) struct PendingRemovals {
-    term: u64,
-    stores: Vec<u64>,
-}
-
 /// The result of checking a requested membership change.
 enum ConfChangePlan {
     /// The change is already in effect.
@@ -216,10 +210,7 @@ impl Peer {
         context.header = Some(self.stamp(index, now));
         let is_removal = |it: &&ConfChangeSingle| it.change_type == ConfChangeType::RemoveNode;
         let removed = changes.iter().filter(is_removal).map(|it| it.node_id);
-        let leaving = PendingRemovals {
-            term: self.raft.term,
-            stores: removed.collect(),
-        };
+        let leaving = removed.collect();
         let change = ConfChangeV2 {
             changes: changes.into(),
             ..ConfChangeV2::default()
@@ -236,8 +227,10 @@ impl Peer {
             index.get(),
             "Raft accepted a change of members without appending it"
         );
-        self.leaving = leaving;
-        self.pending.push_back(UncommittedEntry {
+        if let Some(leader) = &mut self.leader {
+            leader.leaving = leaving;
+        }
+        self.uncommitted.entries.push_back(UncommittedEntry {
             index,
             term: self.term(),
             callbacks: vec![callback],
@@ -249,10 +242,12 @@ impl Peer {
     /// Whether a request comes from a node whose removal this leader has appended, and that needs its replica to learn the outcome. A
     /// request in a forwarding session does not count: its node has only lost a replica, and still serves clients.
     pub(crate) fn is_of_leaving_store(&self, request: &Request) -> bool {
-        let is_leaving = |origin: &Origin| {
-            origin.forward_session == 0 && self.leaving.stores.contains(&origin.store_id)
-        };
-        self.leaving.term == self.raft.term && request.origin.as_deref().is_some_and(is_leaving)
+        let origin = request
+            .origin
+            .as_deref()
+            .filter(|it| it.forward_session == 0);
+        (origin.zip(self.leader.as_ref()))
+            .is_some_and(|(origin, leader)| leader.leaving.contains(&origin.store_id))
     }
 
     /// Checks the change, and returns its plan. A refusal tells the operator what to do.
@@ -453,7 +448,8 @@ impl Peer {
         if !self.is_leader() {
             return;
         }
-        let observers = self.roles.observers.iter().take_while(|_| self.has_slots);
+        let has_slots = self.executed.is_some_and(|it| it.has_slots);
+        let observers = self.roles.observers.iter().take_while(|_| has_slots);
         let mut learners = self.roles.joining.iter().chain(observers).copied();
         let Some(id) = learners.find(|id| self.has_caught_up(*id)) else {
             return;
@@ -547,7 +543,9 @@ impl Peer {
         self.members = Arc::new(Members::of(self.region(), &conf));
         self.roles = Roles::of(conf, &self.members);
         self.clocks.on_members(&self.members);
-        (self.followers).retain(|id| self.raft.prs().get(id).is_some());
+        if let Some(leader) = &mut self.leader {
+            (leader.followers).retain(|id| self.raft.prs().get(id).is_some());
+        }
     }
 
     /// The members of the Region.

@@ -40,8 +40,6 @@ pub(crate) struct MemoryOnlyState {
     pub(crate) machine: Option<Machine>,
     /// The apply worker has new work.
     wakes_worker: bool,
-    /// The last entry proposed to turn the mode on or off.
-    proposed: LogIndex,
     lingers_until_ns: u64,
     has_ticked: bool,
     /// The log after this index is kept for a snapshot from memory that is not under way yet.
@@ -73,8 +71,6 @@ impl MemoryOnlyState {
 impl Peer {
     /// Called when this Peer has become leader. A witness appends a Reset before anything else.
     pub(crate) fn lead_memory_only(&mut self, now: Now) {
-        self.memory_only.contacts.clear();
-        self.memory_only.proposed = LogIndex(0);
         if self.storage().is_witness() {
             self.propose_reset(now);
         } else if let Some(last_ms) = self.last_unapplied_ms() {
@@ -86,7 +82,7 @@ impl Peer {
     /// False if the Region does something that needs its keys on disk.
     fn may_use_memory_only(&self) -> bool {
         self.memory_only.machine.as_ref().is_some_and(|it| {
-            !it.has_primary() && (!it.is_sharded() || self.levels.in_force >= SHARDED_MEMORY_ONLY)
+            !it.has_primary() && (!it.is_sharded() || self.level() >= SHARDED_MEMORY_ONLY)
         })
     }
 
@@ -97,17 +93,20 @@ impl Peer {
             .iter()
             .map(|(&id, _)| match id == self.config.peer.get() {
                 true => (id, Some(self.config.memory_only)),
-                false => (id, self.followers.get(id).and_then(|it| it.keys.wants)),
+                false => (id, self.follower(id).and_then(|it| it.keys.wants)),
             })
     }
 
     /// Called once a tick: a leader turns the mode on or off.
     pub(crate) fn tick_memory_only(&mut self, now: Now) {
         self.memory_only.has_ticked = true;
-        let state = &self.memory_only;
-        if self.is_changing() || state.proposed > self.applied {
+        let Some(leader) = &self.leader else {
+            return;
+        };
+        if self.is_changing() || leader.memory_only_change > self.applied {
             return;
         }
+        let state = &self.memory_only;
         let is_on = state.status().is_on;
         let is_allowed =
             (state.machine.as_ref()).is_some_and(|it| it.memory_only().is_allowed_by_root());
@@ -116,12 +115,15 @@ impl Peer {
             false => {
                 is_allowed
                     && self.wishes().all(|(_, wants)| wants == Some(true))
-                    && self.levels.in_force >= MEMORY_ONLY
+                    && self.level() >= MEMORY_ONLY
                     && self.may_use_memory_only()
             }
         };
-        if changes && let Some(index) = self.propose_work(Upkeep::MemoryOnly(!is_on), now) {
-            self.memory_only.proposed = index;
+        if changes
+            && let Some(index) = self.propose_work(Upkeep::MemoryOnly(!is_on), now)
+            && let Some(leader) = &mut self.leader
+        {
+            leader.memory_only_change = index;
         }
     }
 
@@ -131,7 +133,7 @@ impl Peer {
     pub(crate) fn check_memory_only(&self, request: &Request) -> Result<()> {
         let what = match (&request.shard_command, &request.primary) {
             (Some(command), _) if matches!(command.action, Some(Action::Follow(_))) => "REPLICAOF",
-            (Some(_), _) if self.levels.in_force < SHARDED_MEMORY_ONLY => {
+            (Some(_), _) if self.level() < SHARDED_MEMORY_ONLY => {
                 "until the upgrade is finalized, sharding"
             }
             (_, Some(entry)) if entry.reported.is_some() => "REPLICAOF",
@@ -213,7 +215,7 @@ impl Peer {
     }
 
     fn has_memory_snapshots(&self) -> bool {
-        self.levels.in_force >= MEMORY_SNAPSHOTS
+        self.level() >= MEMORY_SNAPSHOTS
     }
 
     /// The index after which the data of entries must be kept: for members that lag, and for the next snapshot from memory.

@@ -24,7 +24,7 @@ use crate::time::clock::Now;
 impl Peer {
     /// Whether a member has told this leader that it has no keys.
     pub(crate) fn is_witness(&self, member: u64) -> bool {
-        (self.followers.get(member)).is_some_and(|it| it.keys.is_witness)
+        self.follower(member).is_some_and(|it| it.keys.is_witness)
     }
 
     /// The definitions that this leader's Reset is to carry. Its whole log is committed together with the Reset.
@@ -98,7 +98,9 @@ impl Peer {
 
     /// Records a member's heartbeat response. Call it before Raft sees the response, which then sends the snapshot.
     pub(crate) fn on_key_report(&mut self, member: u64, envelope: &RaftMessage) {
-        let report = &mut self.followers.entry(member).keys;
+        let Some(report) = self.follower_entry(member).map(|it| &mut it.keys) else {
+            return;
+        };
         report.wants = Some(envelope.wants_memory_only);
         let was_witness = std::mem::replace(&mut report.is_witness, envelope.is_witness);
         // The response to an earlier heartbeat says nothing about the last snapshot.
@@ -111,13 +113,10 @@ impl Peer {
     }
 
     fn request_snapshot(&mut self, member: u64, end: LogEnd) {
-        let Some(mut least) = self
-            .term_start
-            .filter(|_| self.is_leader_and_applied())
-            .map(|it| it.get())
-        else {
+        let Some(leader) = (self.leader.as_ref()).filter(|it| self.applied >= it.term_start) else {
             return;
         };
+        let mut least = leader.term_start.get();
         let raft = &self.raft;
         if end.last_term == raft.term {
             least = least.max(end.last_index);
@@ -146,7 +145,7 @@ impl Peer {
     /// Notes the end of a snapshot's transfer.
     pub(crate) fn note_snapshot_sent(&mut self, to: StoreId) {
         let next_tick_ns = self.last_tick_ns + self.config.tick_ms * 1_000_000;
-        if let Some(follower) = self.followers.get_mut(peer_of(to)) {
+        if let Some(follower) = self.follower_mut(peer_of(to)) {
             follower.keys.snapshot_sent_ns = next_tick_ns;
         }
     }

@@ -290,6 +290,26 @@ fn a_leader_survives_its_own_removal() {
     assert!(!node.peers[0].is_leader());
 }
 
+/// A single voter never shows as a follower when it renews its term.
+#[test]
+fn a_renewed_term_inherits_neither_the_lease_nor_the_transfer() {
+    let mut node = Node::new(Durability::Synced);
+    let (peer, now) = (&mut node.peers[0], node.now);
+    peer.applied = peer.stored_last();
+    peer.begin_transfer(2, now);
+    peer.publish_lease(now);
+    assert!(peer.lease.has_leader_duties() && !peer.lease.is_valid());
+
+    peer.raft.renew_term().expect("a single voter wins");
+    peer.observe(now);
+    assert!(peer.is_leader() && !peer.is_leader_and_applied());
+    assert!(!peer.lease.has_leader_duties());
+
+    peer.applied = peer.applied.next();
+    peer.publish_lease(now);
+    assert!(peer.lease.is_valid());
+}
+
 impl Node {
     fn propose(&mut self, request: Request) {
         let proposal = Proposal::new(None, request, Box::new(drop));
