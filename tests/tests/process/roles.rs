@@ -92,6 +92,21 @@ fn each_role_backs_up_and_restores_and_is_renewed_when_it_expires() {
 }
 
 #[test]
+fn a_container_may_have_its_token_in_a_variable() {
+    let lines = format!(
+        "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=
+         AWS_CONTAINER_AUTHORIZATION_TOKEN={POD_TOKEN}"
+    );
+    let site = site("container", &lines);
+    site.bucket
+        .set_rule(|request| match is_for_bucket(request) {
+            true => Reply::Serve,
+            false => grant("container", request, "id"),
+        });
+    wait_for(&site.start(&[]), "backup_status", "ok");
+}
+
+#[test]
 fn no_service_is_asked_unless_the_directive_names_it_and_its_variables_are_set() {
     let cases = [
         ("none", "", "set AWS_ACCESS_KEY_ID"),

@@ -1,7 +1,10 @@
 //! Temporary credentials of an instance's, a container's or a pod's role.
 //!
-//! Only the service that `backup-role` names is asked. `object_store` has these too, but it falls back from one service to the next, and
-//! panics on a token that does not fit into a header.
+//! Only the service that `backup-role` names is asked. The providers of `object_store` 0.14 are not used, for these reasons:
+//!
+//! * They lack `AWS_CONTAINER_AUTHORIZATION_TOKEN`. Given a full URI without a token file, they ask the instance's service instead.
+//! * They send a token file as it is, so a final newline fails. A web identity's token goes into the URL, which proxies log.
+//! * They fail if a renewal fails, although the last credentials still work. They reveal no expiry, and cannot drop credentials.
 
 use std::cell::{Cell, RefCell};
 use std::fs;
