@@ -7,7 +7,11 @@ use std::cmp::Reverse;
 use std::io;
 use std::time::Duration;
 
-use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, copy_buf};
+use anyhow::bail;
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper::{Request, Response, client, server};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -28,8 +32,8 @@ const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 /// After this timeout the proxy tries the next node. The page waits twice as long.
 const NODE_LIMIT: Duration = Duration::from_secs(2);
 
-/// A longer HTTP head closes the connection.
-const MAX_HEAD_BYTES: u64 = 32 << 10;
+/// A longer request gets status 431.
+const MAX_HEAD_BYTES: usize = 32 << 10;
 
 pub(super) struct PlaygroundLink {
     port: u16,
@@ -56,7 +60,7 @@ impl PlaygroundLink {
             loop {
                 match listener.accept().await {
                     Ok((browser, _)) => {
-                        drop(tokio::spawn(pass_on(browser, current.borrow().clone())))
+                        drop(tokio::spawn(serve(browser, current.borrow().clone())))
                     }
                     Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
                 }
@@ -79,45 +83,45 @@ impl PlaygroundLink {
     }
 }
 
-/// Proxies one request to the first node that answers in time.
+/// Serves one request, and closes the connection.
+async fn serve(browser: TcpStream, state: PlaygroundLinkState) {
+    let service = service_fn(|request| pass_on(request, &state));
+    let connection = server::conn::http1::Builder::new()
+        .keep_alive(false)
+        .half_close(true)
+        .title_case_headers(true)
+        .max_buf_size(MAX_HEAD_BYTES)
+        .timer(TokioTimer::new())
+        .header_read_timeout(REQUEST_LIMIT)
+        .serve_connection(TokioIo::new(browser), service);
+    let limit = 2 * REQUEST_LIMIT + NODE_LIMIT * state.ports.len() as u32;
+    // The page reports a request that has failed.
+    let _ = timeout(limit, connection).await;
+}
+
+/// The response of the first node that answers in time. An error closes the connection.
 async fn pass_on(
-    mut browser: TcpStream,
-    PlaygroundLinkState { ports, load_stats }: PlaygroundLinkState,
-) -> io::Result<()> {
-    let request = timeout(REQUEST_LIMIT, read_head(&mut BufReader::new(&mut browser))).await??;
-    for port in ports {
-        let Ok(Ok((head, mut node))) = timeout(NODE_LIMIT, ask(port, &request)).await else {
-            continue;
-        };
-        let figures = load_stats.map_or(String::new(), |it| format!("Playground-Writes: {it}\r\n"));
-        browser
-            .write_all(format!("{head}{figures}\r\n").as_bytes())
-            .await?;
-        timeout(REQUEST_LIMIT, copy_buf(&mut node, &mut browser)).await??;
-        break;
-    }
-    Ok(())
-}
-
-/// Returns the head of a node's response, and a reader for its body.
-async fn ask(port: u16, request: &str) -> io::Result<(String, BufReader<TcpStream>)> {
-    let mut node = BufReader::new(TcpStream::connect((HOST, port)).await?);
-    node.write_all(format!("{request}Connection: close\r\n\r\n").as_bytes())
-        .await?;
-    Ok((read_head(&mut node).await?, node))
-}
-
-/// Reads the lines before the first empty one.
-async fn read_head(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<String> {
-    let (mut input, mut head) = (input.take(MAX_HEAD_BYTES), String::new());
-    loop {
-        let start = head.len();
-        if input.read_line(&mut head).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        if head[start..].trim().is_empty() {
-            head.truncate(start);
-            return Ok(head);
+    request: Request<Incoming>,
+    state: &PlaygroundLinkState,
+) -> anyhow::Result<Response<Incoming>> {
+    // The nodes ignore the body.
+    let request = request.map(|_| String::new());
+    for &port in &state.ports {
+        if let Ok(Ok(mut response)) = timeout(NODE_LIMIT, ask(port, request.clone())).await {
+            if let Some(figures) = &state.load_stats {
+                let value = figures.to_string().try_into()?;
+                response.headers_mut().insert("playground-writes", value);
+            }
+            return Ok(response);
         }
     }
+    bail!("no node answers")
+}
+
+/// Returns as soon as the head of the node's response has arrived.
+async fn ask(port: u16, request: Request<String>) -> anyhow::Result<Response<Incoming>> {
+    let node = TokioIo::new(TcpStream::connect((HOST, port)).await?);
+    let (mut sender, connection) = client::conn::http1::handshake(node).await?;
+    tokio::spawn(timeout(NODE_LIMIT + REQUEST_LIMIT, connection));
+    Ok(sender.send_request(request).await?)
 }
