@@ -83,9 +83,8 @@ impl Listeners {
             .then(|| unix_socket::bind(settings))
             .transpose()?;
         let metrics = bind_all(settings.metrics_port, "--metrics-port", settings)?;
-        let http = (!metrics.is_empty())
-            .then(|| HttpServer::new(metrics, &settings.tls, certificates))
-            .transpose()?;
+        let http =
+            (!metrics.is_empty()).then(|| HttpServer::new(metrics, &settings.tls, certificates));
         Ok(Self {
             tcp,
             tls,
@@ -525,10 +524,8 @@ pub(super) async fn admit<S: tokio::io::AsyncWrite + Unpin>(
     from: Option<IpAddr>,
     sends_reason: bool,
 ) -> Option<(S, OpenSocket)> {
-    let counters = &shared.store.counters;
-    counters
-        .connections_received
-        .fetch_add(1, Ordering::Relaxed);
+    let metrics = &shared.store.stats.metrics;
+    metrics.add("total_connections_received", 1);
     let settings = shared.store.config.snapshot();
     let (text, why) = match shared.clients.open_socket(settings.maxclients) {
         None => (TOO_MANY, "refused a client: maxclients is reached"),
@@ -544,9 +541,7 @@ pub(super) async fn admit<S: tokio::io::AsyncWrite + Unpin>(
         why,
         from.map_or("the Unix socket".to_owned(), |from| from.to_string()),
     );
-    counters
-        .rejected_connections
-        .fetch_add(1, Ordering::Relaxed);
+    metrics.add("rejected_connections", 1);
     if sends_reason {
         // The client may be gone; it is refused either way.
         let _ = stream.write_all(text.as_bytes()).await;

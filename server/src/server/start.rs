@@ -55,6 +55,9 @@ pub(super) fn start(
     let contents = directory::verify(&settings)?;
     let reserve = open_reserve(&settings)?;
     let stats = Arc::new(Stats::default());
+    if settings.metrics_port != 0 {
+        ops::admin::metrics::start_recording(&stats)?;
+    }
     let kv = open::KvEngines::new(&settings, &reserve, &stats);
     let engines = open_engines(&settings, contents, &obsolete, &kv)?;
     next_start::run(&settings, &engines)?;
@@ -112,7 +115,7 @@ pub(super) fn start(
         tracking: Arc::clone(machine.tracking()),
         stats: Arc::clone(machine.stats()),
         called: Arc::clone(machine.called()),
-        counters: Counters::new(registry.entries().len()),
+        counters: Counters::new(registry.entries().len(), &machine.stats().metrics),
         pause: Default::default(),
         active_expire: Arc::clone(&opener.active_expire),
         read_leases: opener.read_leases.clone(),

@@ -12,6 +12,7 @@ mod expiry;
 mod fieldsets;
 mod filters;
 mod gates;
+mod info;
 mod key_events;
 mod limits;
 mod monitor;

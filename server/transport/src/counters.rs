@@ -1,5 +1,5 @@
 //! Counters, through the `metrics` crate. A recorder must be installed before the transport starts, or the counts are lost.
-//! `admin::metrics` lists their names, with help texts.
+//! Each name has a row in the table of statistics (`admin::info::table`).
 
 use metrics::{Counter, counter};
 use storage::ids::StoreId;

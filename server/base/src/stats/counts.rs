@@ -147,6 +147,12 @@ impl CommandCounts {
         sums
     }
 
+    /// The sum of the calls in [`Self::by_id`].
+    pub fn calls(&self) -> u64 {
+        let calls = |stripe: &CountsStripe| stripe.by_id.iter().map(|it| it.calls).sum::<u64>();
+        self.stripes().map(|stripe| calls(&stripe)).sum()
+    }
+
     /// All commands together.
     pub fn latencies(&self) -> Latencies {
         let mut sum = Latencies::default();

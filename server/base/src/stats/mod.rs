@@ -6,6 +6,7 @@
 //! | file | what it holds |
 //! |---|---|
 //! | `counts` | calls and latencies of commands, for each thread |
+//! | [`metrics`] | counters by name |
 //! | `histogram` | a distribution of durations |
 //! | `stages` | the five stages of a write |
 //! | [`command_log`] | the last commands that were slow or large |
@@ -24,6 +25,7 @@ pub mod events;
 mod histogram;
 mod history;
 pub mod hot;
+pub mod metrics;
 pub mod process;
 pub mod recording;
 mod sampler;
@@ -52,6 +54,8 @@ pub use top::Measure;
 pub struct Stats {
     /// Calls and latencies of commands.
     pub counts: CommandCounts,
+    /// Counters by name.
+    pub metrics: Arc<metrics::MetricsRecorder>,
     /// SLOWLOG, which is also the log `slow` of COMMANDLOG.
     pub slow_log: CommandLog,
     /// The log `large-request` of COMMANDLOG.
@@ -103,7 +107,7 @@ impl Stats {
     /// CONFIG RESETSTAT. As in Redis, the command logs and the events have their own RESET.
     pub fn reset(&self) {
         self.counts.reset_commands();
-        self.defrag.reset();
+        self.metrics.reset();
         self.objects_freed.store(0, Ordering::Relaxed);
         self.hold_waits.store(0, Ordering::Relaxed);
     }

@@ -285,7 +285,8 @@ impl WaitingConnection<'_> {
     /// Sends messages that have come meanwhile.
     async fn deliver(&self, stream: &mut dyn ClientStream) -> io::Result<()> {
         if self.session.subscriptions.has_lost_messages() {
-            self.shared.store.counters.add_output_limit_disconnection();
+            let metrics = &self.shared.store.stats.metrics;
+            metrics.add("client_output_buffer_limit_disconnections", 1);
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         let mut messages = BytesMut::new();

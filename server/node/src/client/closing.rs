@@ -78,8 +78,7 @@ pub fn make_room(shared: &Shared, limit: u64) {
         }
         taken -= bytes;
         if shared.clients.kill(&client) {
-            let counters = &shared.store.counters;
-            counters.evicted_clients.fetch_add(1, Ordering::Relaxed);
+            shared.store.stats.metrics.add("evicted_clients", 1);
             tracing::warn!(
                 "closing client {} at {}: it uses {bytes} bytes, and all clients together exceed maxmemory-clients",
                 client.id,

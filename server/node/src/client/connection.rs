@@ -444,7 +444,8 @@ impl<S: Socket> ClientConnection<S> {
 
     fn write_protocol_error(&mut self, error: &resp::ProtocolError) {
         if error.is_silent() {
-            self.shared.store.counters.add_query_limit_disconnection();
+            let metrics = &self.shared.store.stats.metrics;
+            metrics.add("client_query_buffer_limit_disconnections", 1);
             let client = &self.session.client;
             let (id, address) = (client.id, &client.address.remote);
             tracing::warn!(
@@ -460,7 +461,8 @@ impl<S: Socket> ClientConnection<S> {
     async fn deliver(&mut self) -> io::Result<()> {
         let (protocol, subscriptions) = (self.session.protocol, &self.session.subscriptions);
         if subscriptions.has_lost_messages() {
-            self.shared.store.counters.add_output_limit_disconnection();
+            let metrics = &self.shared.store.stats.metrics;
+            metrics.add("client_output_buffer_limit_disconnections", 1);
             return Err(io::Error::other("client-output-buffer-limit"));
         }
         let large = subscriptions.take(protocol, &mut self.out, KEEP_BYTES);
@@ -540,7 +542,8 @@ impl<S: Socket> ClientConnection<S> {
             "closing client {id} at {address}: it has {waiting} bytes of unsent replies, more than the {which} limit of \
              client-output-buffer-limit"
         );
-        self.shared.store.counters.add_output_limit_disconnection();
+        let metrics = &self.shared.store.stats.metrics;
+        metrics.add("client_output_buffer_limit_disconnections", 1);
         io::Error::other("client-output-buffer-limit")
     }
 

@@ -173,7 +173,8 @@ impl<S: AsyncRead + Unpin> ReadAhead<S> {
             "closing client {id} at {address}: it reads no replies, and has {} bytes of pending requests, more than {limit}",
             self.backlog.bytes
         );
-        self.shared.store.counters.add_query_limit_disconnection();
+        let metrics = &self.shared.store.stats.metrics;
+        metrics.add("client_query_buffer_limit_disconnections", 1);
         io::Error::other("client-query-buffer-limit")
     }
 }

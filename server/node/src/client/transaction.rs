@@ -124,7 +124,8 @@ impl PipelineRunner<'_> {
                 tracing::warn!(
                     "closing client {id} at {address}: its commands between MULTI and EXEC exceed client-query-buffer-limit"
                 );
-                self.shared.store.counters.add_query_limit_disconnection();
+                let metrics = &self.shared.store.stats.metrics;
+                metrics.add("client_query_buffer_limit_disconnections", 1);
                 self.session.closing = true;
                 return at + 1;
             }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use base::stats::metrics::MetricsRecorder;
 use keyspace::dataset::{CacheStatus, Dataset, NodeLimits, Resource};
 use os::logging::Recurring;
 use state_machine::{Eviction, Evictor};
@@ -24,7 +25,6 @@ use storage::level::SETTINGS;
 use storage::proto::remote::Excess;
 
 use super::Region;
-use crate::store::counters::Counters;
 use crate::store::unreadable;
 
 /// After this time, no further sample on disk goes in the entry. Writers wait for it.
@@ -59,12 +59,10 @@ pub struct Exceeded {
 
 impl Exceeded {
     /// Counts the time since the last check, if memory exceeded its limit then and does so now.
-    pub fn check(&mut self, over: bool, now: Instant, counters: &Counters) {
+    pub fn check(&mut self, over: bool, now: Instant, metrics: &MetricsRecorder) {
         if let (true, Some(last)) = (over, self.last) {
-            let us = now.duration_since(last).as_micros() as u64;
-            counters
-                .eviction_exceeded_us
-                .fetch_add(us, Ordering::Relaxed);
+            let ns = now.duration_since(last).as_nanos() as u64;
+            metrics.add("total_eviction_exceeded_time", ns);
         }
         self.last = over.then_some(now);
     }
@@ -296,11 +294,12 @@ mod tests {
 
     #[test]
     fn only_time_between_two_checks_of_full_memory_counts() {
-        let (counters, mut exceeded) = (Counters::default(), Exceeded::default());
+        let (metrics, mut exceeded) = (MetricsRecorder::default(), Exceeded::default());
         let start = Instant::now();
         for (at_us, over) in [(0, true), (5, true), (7, true), (9, false), (20, true)] {
-            exceeded.check(over, start + Duration::from_micros(at_us), &counters);
+            exceeded.check(over, start + Duration::from_micros(at_us), &metrics);
         }
-        assert_eq!(counters.eviction_exceeded_us.load(Ordering::Relaxed), 7);
+        let ns = metrics.counter("total_eviction_exceeded_time");
+        assert_eq!(ns.load(Ordering::Relaxed), 7000);
     }
 }

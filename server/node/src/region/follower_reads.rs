@@ -227,10 +227,7 @@ impl Region {
     #[cold]
     fn back_off(&self) {
         self.backoff.fail(monotonic_ns());
-        let counters = &self.store.counters;
-        counters
-            .follower_read_backoffs
-            .fetch_add(1, Ordering::Relaxed);
+        self.store.stats.metrics.add("follower_read_backoffs", 1);
     }
 }
 

@@ -138,7 +138,7 @@ fn close_stalled(shared: &Shared, wanted_bytes: u64, machine_bytes: u64) -> u64 
     for (bytes, client) in stalled {
         if freed_bytes < wanted_bytes && reset(shared, &client) {
             freed_bytes += bytes;
-            (shared.store.counters.evicted_clients).fetch_add(1, Ordering::Relaxed);
+            shared.store.stats.metrics.add("evicted_clients", 1);
             CLOSED.warn(
                 "closing clients that do not read their replies, because the process is about to run out of memory",
                 format!("client {} at {} holds {bytes} bytes", client.id, client.address.remote),

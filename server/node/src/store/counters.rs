@@ -1,9 +1,11 @@
-//! Counters for INFO. Calls and times of commands are in [`base::stats`].
+//! Errors and rates for INFO, and the handles of the counters that every request adds to. Other counts are in [`base::stats`].
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use base::stats::metrics::MetricsRecorder;
 use keyspace::dataset::DatasetStats;
 use parking_lot::Mutex;
 use state_machine::{CommandFigures, error_code};
@@ -48,34 +50,12 @@ pub struct Counters {
     sample: Mutex<Option<RateSample>>,
     /// The final counters of Regions that have ended. It is locked while a Region ends, so that sums never decrease.
     pub ended_regions: Mutex<DatasetStats>,
-    /// Connections accepted.
-    pub connections_received: AtomicU64,
-    /// Connections refused because of maxclients.
-    pub rejected_connections: AtomicU64,
-    /// Full copies sent to Redis replicas.
-    pub full_syncs: AtomicU64,
-    /// Partial resynchronizations that were accepted.
-    pub partial_syncs: AtomicU64,
-    /// Partial resynchronizations that were refused.
-    pub refused_partial_syncs: AtomicU64,
-    /// Connections closed because of maxmemory-clients.
-    pub evicted_clients: AtomicU64,
-    /// Connections closed at `client-query-buffer-limit`.
-    pub query_limit_disconnections: AtomicU64,
-    /// Connections closed at `client-output-buffer-limit`.
-    pub output_limit_disconnections: AtomicU64,
     /// Bytes read from clients.
-    pub net_input_bytes: AtomicU64,
+    pub net_input_bytes: Arc<AtomicU64>,
     /// Bytes written to clients.
-    pub net_output_bytes: AtomicU64,
+    pub net_output_bytes: Arc<AtomicU64>,
     /// Commands that this node has answered from its memory as a follower.
-    pub follower_reads: AtomicU64,
-    /// How often it has stopped that for a while.
-    pub follower_read_backoffs: AtomicU64,
-    /// Error replies.
-    pub error_replies: AtomicU64,
-    /// Microseconds for which memory was seen above its limit while eviction was due.
-    pub eviction_exceeded_us: AtomicU64,
+    pub follower_reads: Arc<AtomicU64>,
     /// When a cache last had to shrink below `maxmemory`, in milliseconds of Unix time. 0 if it never had to.
     pub lacked_memory_ms: AtomicU64,
     /// The most memory that the data set and clients were seen to take together; CONFIG RESETSTAT leaves it.
@@ -84,16 +64,18 @@ pub struct Counters {
 
 impl Counters {
     /// Creates counters for `commands` commands.
-    pub fn new(commands: usize) -> Self {
+    pub fn new(commands: usize, metrics: &MetricsRecorder) -> Self {
         Self {
             commands: (0..commands).map(|_| CommandStats::default()).collect(),
+            net_input_bytes: metrics.counter("total_net_input_bytes"),
+            net_output_bytes: metrics.counter("total_net_output_bytes"),
+            follower_reads: metrics.counter("follower_reads"),
             ..Self::default()
         }
     }
 
     /// Counts an error reply. `rejected` means that the command was not executed. `reply` is the encoded error.
     pub fn add_error(&self, id: Option<usize>, rejected: bool, reply: &[u8]) {
-        self.error_replies.fetch_add(1, Ordering::Relaxed);
         if let Some(command) = id.and_then(|id| self.commands.get(id)) {
             let counter = if rejected {
                 &command.rejected
@@ -108,18 +90,6 @@ impl Counters {
         *errors
             .entry(if known { code } else { "OTHER".to_owned() })
             .or_default() += 1;
-    }
-
-    /// Counts a connection that is closed at `client-query-buffer-limit`.
-    pub fn add_query_limit_disconnection(&self) {
-        self.query_limit_disconnections
-            .fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Counts a connection that is closed at `client-output-buffer-limit`.
-    pub fn add_output_limit_disconnection(&self) {
-        self.output_limit_disconnections
-            .fetch_add(1, Ordering::Relaxed);
     }
 
     /// The errors of the command with this id.
@@ -181,24 +151,6 @@ impl Counters {
         }
         self.errors.lock().clear();
         *self.ended_regions.lock() = DatasetStats::default();
-        for counter in [
-            &self.connections_received,
-            &self.rejected_connections,
-            &self.full_syncs,
-            &self.partial_syncs,
-            &self.refused_partial_syncs,
-            &self.evicted_clients,
-            &self.query_limit_disconnections,
-            &self.output_limit_disconnections,
-            &self.net_input_bytes,
-            &self.net_output_bytes,
-            &self.follower_reads,
-            &self.follower_read_backoffs,
-            &self.error_replies,
-            &self.eviction_exceeded_us,
-        ] {
-            counter.store(0, Ordering::Relaxed);
-        }
     }
 }
 
@@ -208,7 +160,7 @@ mod tests {
 
     #[test]
     fn rates_are_taken_between_two_calls() {
-        let counters = Counters::new(1);
+        let counters = Counters::new(1, &MetricsRecorder::default());
         let start = Instant::now();
         assert_eq!(counters.rates(start, 0), Rates::default());
         counters.net_input_bytes.fetch_add(1000, Ordering::Relaxed);
@@ -218,7 +170,7 @@ mod tests {
         );
         let rates = counters.rates(start + Duration::from_millis(500), 50);
         assert_eq!((rates.commands, rates.input_bytes), (100, 2000));
-        counters.reset();
+        counters.net_input_bytes.store(0, Ordering::Relaxed);
         assert_eq!(
             counters.rates(start + Duration::from_secs(1), 0),
             Rates::default()

@@ -125,7 +125,6 @@ fn config_resetstat(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) ->
     }
     call.shared.store.counters.reset();
     call.shared.store.stats.reset();
-    call.shared.regions.coordinator().counts.reset();
     call.shared.store.users.log.reset_totals();
     call.shared.store.called.reset();
     out.ok();

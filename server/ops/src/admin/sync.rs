@@ -155,22 +155,20 @@ pub async fn begin(shared: &Arc<Shared>, client: &Client) -> CommandResult<SyncT
         .host
         .unwrap_or_else(|| remote.trim_matches(['[', ']']).to_owned());
     let replica = RedisReplica::new(host, options.port, options.resumes.is_some());
-    let counters = &shared.store.counters;
+    let metrics = &shared.store.stats.metrics;
     if let Some((id, next)) = options.resumes.as_ref().filter(|(id, _)| id != b"?") {
         let stream = backlog.resume(client.id, replica.clone(), id, next.wrapping_sub(1) as u64);
         if stream.is_some() {
-            counters.partial_syncs.fetch_add(1, Ordering::Relaxed);
+            metrics.add("sync_partial_ok", 1);
             return Ok(SyncTransfer {
                 head: "+CONTINUE\r\n".to_owned(),
                 file: None,
                 stream,
             });
         }
-        counters
-            .refused_partial_syncs
-            .fetch_add(1, Ordering::Relaxed);
+        metrics.add("sync_partial_err", 1);
     }
-    counters.full_syncs.fetch_add(1, Ordering::Relaxed);
+    metrics.add("sync_full", 1);
     let identity = shared.regions.root().status().identity;
     let new_id = origin::new_stream_id(identity)
         .map_err(|error| CommandError::reply(format!("ERR {error}")))?;

@@ -11,7 +11,7 @@ use os::allocator;
 use os::beat;
 use os::system;
 
-use super::info::gather::sample_rates;
+use super::info::facts::Facts;
 
 /// Time between two checks of values that change quickly. An idle node checks only at each [`beat::SLOW`].
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -71,7 +71,8 @@ async fn check_each_second(shared: &Shared, dataset_bytes: &Cell<u64>) -> ! {
             Instant::now(),
         );
         stats.hot.advance(Instant::now());
-        sample_rates(shared);
+        // So INFO shows the last second's rates, even after a long time without INFO.
+        Facts::of(shared).rates();
         let used_bytes = dataset_bytes.get() + shared.clients.memory_bytes();
         lookups = count_lookups(shared).unwrap_or(lookups);
         stats.history.add(

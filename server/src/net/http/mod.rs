@@ -73,18 +73,16 @@ pub(super) struct HttpServer {
 }
 
 impl HttpServer {
-    /// Begins to keep counters, for the whole process.
     pub(super) fn new(
         listeners: Vec<std::net::TcpListener>,
         settings: &TlsSettings,
         certificates: &Arc<Tls>,
-    ) -> anyhow::Result<Self> {
-        admin::metrics::start_recording()?;
+    ) -> Self {
         let https = settings.serves_https().then(|| Https {
             certificates: Arc::clone(certificates),
             mode: settings.metrics,
         });
-        Ok(Self { listeners, https })
+        Self { listeners, https }
     }
 
     /// Answers requests until the current runtime ends.

@@ -270,6 +270,12 @@ impl AllCalled {
         }
     }
 
+    /// The calls of all commands.
+    pub fn calls(&self) -> u64 {
+        let totals = self.totals.lock();
+        totals.commands.values().map(|it| it.figures.calls).sum()
+    }
+
     /// Errors by their code.
     pub fn errors(&self) -> BTreeMap<String, u64> {
         self.totals.lock().errors.clone()

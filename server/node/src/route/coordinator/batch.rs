@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
@@ -487,7 +486,7 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
         header: RequestHeader,
         run_time: Duration,
     ) -> storage::Result<(Vec<PrivateOutcome>, Option<RunEffects>)> {
-        self.coordinator.counts.runs.fetch_add(1, Ordering::Relaxed);
+        self.machine.stats().metrics.add("cross_region_runs", 1);
         let participants = self.node.participants(self.id);
         let source = HeldSource::new(
             Arc::clone(&self.owners),
@@ -610,7 +609,8 @@ impl<'c, N: CoordinatorNode> Batch<'c, N> {
         // The stages of a write are those of the commit. The holds and runs before it count as its time in the queue.
         let times = decided.ok().and_then(|it| it.times);
         self.machine.finish_private_run(local);
-        self.coordinator.count(&self.members);
+        let metrics = &self.machine.stats().metrics;
+        self.coordinator.count(&self.members, metrics);
         self.clients = self.members.len() + self.coordinator.state.lock().waiting.len();
         for (member, outcome) in self.members.drain(..).zip(outcomes) {
             let times = times.filter(|_| member.is_write || outcome.has_effect);

@@ -37,6 +37,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use base::stats::hot::{CommandUsage, Hot};
+use base::stats::metrics::MetricsRecorder;
 use parking_lot::Mutex;
 use storage::ids::RegionId;
 use storage::proto::command::Request;
@@ -76,8 +77,6 @@ pub struct Coordinator {
     learned_ns: AtomicU64,
     /// Shared with the thread of a run.
     running: Arc<Mutex<Option<Running>>>,
-    /// The work of this node as the coordinator's leader.
-    pub counts: Counts,
     hot: Hot,
 }
 
@@ -90,26 +89,6 @@ pub struct Running {
     pub requests: Arc<[Request]>,
     /// The position of the request that runs, or has run last.
     pub at: usize,
-}
-
-/// Counters for INFO.
-#[derive(Default)]
-pub struct Counts {
-    /// Committed transactions.
-    pub transactions: AtomicU64,
-    /// Committed batches.
-    pub batches: AtomicU64,
-    /// Runs, including those that were thrown away.
-    pub runs: AtomicU64,
-}
-
-impl Counts {
-    /// CONFIG RESETSTAT.
-    pub fn reset(&self) {
-        for counter in [&self.transactions, &self.batches, &self.runs] {
-            counter.store(0, Ordering::Relaxed);
-        }
-    }
 }
 
 #[derive(Default)]
@@ -200,12 +179,10 @@ impl Coordinator {
     }
 
     /// Counts a committed batch.
-    fn count(&self, members: &[Member]) {
+    fn count(&self, members: &[Member], metrics: &MetricsRecorder) {
         let transactions: usize = members.iter().map(Member::transactions).sum();
-        self.counts
-            .transactions
-            .fetch_add(transactions as u64, Ordering::Relaxed);
-        self.counts.batches.fetch_add(1, Ordering::Relaxed);
+        metrics.add("cross_region_transactions", transactions as u64);
+        metrics.add("cross_region_batches", 1);
         self.hot.advance(Instant::now());
         for member in members {
             let keys: Vec<_> = member

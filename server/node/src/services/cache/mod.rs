@@ -171,7 +171,7 @@ impl CacheState {
             .regions
             .any(|region| region.is_over_limit() && region.has_leader_duties());
         self.exceeded
-            .check(is_over, Instant::now(), &shared.store.counters);
+            .check(is_over, Instant::now(), &shared.store.stats.metrics);
         let Some(vote) = Vote::count(shared) else {
             return false;
         };

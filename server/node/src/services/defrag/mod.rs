@@ -189,10 +189,11 @@ impl Run {
                 &mut |block| pages.hold(block.address, block.bytes),
                 |step| {
                     let (blocks, keys) = (step.moved_blocks, step.moved_keys);
-                    let counts = [blocks, step.blocks - blocks, keys, step.keys - keys];
-                    for (sum, count) in stats.counts().into_iter().zip(counts) {
-                        sum.fetch_add(count, Ordering::Relaxed);
-                    }
+                    let metrics = &shared.store.stats.metrics;
+                    metrics.add("active_defrag_hits", blocks);
+                    metrics.add("active_defrag_misses", step.blocks - blocks);
+                    metrics.add("active_defrag_key_hits", keys);
+                    metrics.add("active_defrag_key_misses", step.keys - keys);
                 },
             );
             allocator::release();
@@ -255,8 +256,8 @@ impl Run {
 
     /// Sleeps for a step that `took` this long.
     fn pace(&mut self, took: Duration) {
-        let busy_ns = &self.shared.store.stats.defrag.busy_ns;
-        busy_ns.fetch_add(took.as_nanos() as u64, Ordering::Relaxed);
+        let metrics = &self.shared.store.stats.metrics;
+        metrics.add("total_active_defrag_time", took.as_nanos() as u64);
         self.busy += took;
         self.unpaid += took;
         if self.unpaid >= SLICE {

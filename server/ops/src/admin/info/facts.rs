@@ -1,273 +1,314 @@
-//! The values that INFO reports. They are gathered first, as plain values, so that the text can be tested without a server.
+//! The state of the node, as the rows of one reply read it.
+//!
+//! A part that takes a lock, a copy or a system call is read when the first row needs it, and then kept. So a reply costs only what its
+//! rows need, and the rows that read one part agree with each other.
 
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Instant, UNIX_EPOCH};
 
 use base::config::Settings;
 use base::notify::tracking::Figures;
-use base::stats::Histogram;
-use base::stats::process::{CpuTimes, ProcessMemory};
+use base::session::clients::Client;
+use base::stats::process::{self, CpuTimes, ProcessMemory};
+use base::stats::{Histogram, Latencies, Stats};
 use commands::script::Kept;
 use keyspace::dataset::DatasetStats;
-use node::region::IndexStatus;
+use node::region::{IndexStatus, Region, Root};
 use node::services::backups::BackupFacts;
-use node::services::imports::ImportsFacts;
 use node::services::saves::SavesFacts;
+use node::services::{Shared, link};
 use node::store::counters::Rates;
 use os::allocator::Fragmentation;
 use raftstore::Status;
 use state_machine::MemoryOnlyStatus;
-use state_machine::backlog::BacklogFacts;
-use storage::ids::StoreId;
-use storage::level::Level;
-use storage::proto::shard::Master;
 use storage::proto::store::Primary;
-use transport::{LinkStatus, SnapshotProgress};
+use transport::LinkStatus;
 
-use super::regions::{RegionFacts, Sharding};
-use crate::admin::replicas::Replicas;
+use super::regions::{RegionFacts, Sharding, sum};
 
-/// Everything that the sections need.
-#[derive(Debug)]
-pub struct InfoFacts {
-    /// The configuration in force.
-    pub settings: Arc<Settings>,
-    /// The level in force.
-    pub level: Level,
-    /// The file that the node was started with; empty if there is none.
-    pub config_file: String,
-    /// The commit of this build: [`node::services::Shared::commit`].
-    pub commit: &'static str,
-    /// 40 hexadecimal digits, new at every start.
-    pub run_id: String,
-    /// Unix time, microseconds.
-    pub unix_time_us: u64,
-    /// Time since the start.
-    pub uptime_seconds: u64,
-    /// Connections.
-    pub clients: ClientFacts,
-    /// Memory of the process and of the machine.
-    pub memory: ProcessMemory,
-    /// Fragmentation, and the work against it.
-    pub defrag: DefragFacts,
-    /// The sum over this node's Regions. The counters include Regions that have ended.
-    pub data: DatasetStats,
-    /// Those that this node is building.
-    pub index_status: IndexStatus,
-    /// The cluster's id.
-    pub cluster_id: [u8; 16],
-    /// Scripts and functions.
-    pub scripts: Kept,
-    /// Memory of the Lua states that run them.
-    pub lua_bytes: u64,
-    /// The highest observed memory of the data set and the clients together.
-    pub peak_bytes: u64,
-    /// The state of checkpoints, RDB files and imports.
-    pub persistence: Persistence,
-    /// The counters since the start or the last CONFIG RESETSTAT.
-    pub counters: CounterFacts,
-    /// CPU time used.
-    pub cpu: CpuTimes,
-    /// The Root's Peer.
-    pub raft: Status,
-    /// Whether the cluster is sharded.
-    pub sharding: Sharding,
-    /// The number of Regions in the cluster.
-    pub region_count: usize,
-    /// Replicas per Region; 0 if every node has every Region.
-    pub shard_replicas: u32,
-    /// The Regions that this node has, the Root first.
-    pub regions: Vec<RegionFacts>,
-    /// How long this node may answer reads on its own, in nanoseconds; `u64::MAX` if unlimited.
-    pub lease_ns: u64,
-    /// Clients of all nodes that wait for keys here, because this node leads.
-    pub waiting_clients: usize,
-    /// The log says that the cluster is a cache.
-    pub is_cache: bool,
-    /// The cluster-wide directives in which the nodes differ.
-    pub differing: Vec<&'static str>,
-    /// The links to the other nodes.
-    pub links: Vec<LinkStatus>,
-    /// The snapshot that this node is receiving.
-    pub receiving: Option<SnapshotProgress>,
-    /// The other voters.
-    pub replicas: Replicas,
-    /// The replicas that count for `min-replicas-to-write`; `None` while that is off.
-    pub good_replicas: Option<u64>,
-    /// The leader's host and port, when this node reports itself as its replica.
-    pub master: Option<(String, u16)>,
-    /// The Redis server that the cluster copies.
-    pub primary: Option<Primary>,
-    /// The links, if that is a Redis Cluster.
-    pub masters: Vec<(Master, Primary)>,
-    /// Replicas of Regions on nodes to which this node has no link.
-    pub missing_copies: usize,
-    /// The stream for replicas of Redis.
-    pub backlog: Option<BacklogFacts>,
-    /// How backups are doing.
-    pub backups: BackupFacts,
-    /// This node's id.
-    pub store_id: StoreId,
-    /// Commands that were called or refused since the last CONFIG RESETSTAT.
-    pub commands: Vec<CommandCounters>,
-    /// Error codes and how often each was returned.
-    pub errors: Vec<(String, u64)>,
-    /// The keys that this node's cross-Region transactions have used most in the last minute, and how often.
-    pub crossing_keys: Vec<(Vec<u8>, u64)>,
-    /// Databases that have keys, counted as DBSIZE does.
-    pub databases: Vec<DatabaseFacts>,
+/// What the rows of one reply read.
+pub(in crate::admin) struct Facts<'s> {
+    pub(super) shared: &'s Shared,
+    pub(super) settings: Arc<Settings>,
+    pub(super) unix_time_us: u64,
+    kept: Parts,
 }
 
-impl InfoFacts {
-    /// The hits of keys that were in memory.
-    pub fn keyspace_hits_memory(&self) -> u64 {
-        self.data.hits.saturating_sub(self.data.disk_hits)
-    }
-
-    /// The number of keys in all databases.
-    pub fn keys(&self) -> u64 {
-        self.regions.iter().filter_map(RegionFacts::keys).sum()
-    }
-
-    /// The Peers of all Regions, the Root's first.
-    pub fn rafts(&self) -> impl Iterator<Item = &Status> {
-        std::iter::once(&self.raft).chain(self.regions.iter().skip(1).map(|region| &region.raft))
-    }
-
-    /// The size of the logs of all Regions.
-    pub fn log_bytes(&self) -> u64 {
-        self.rafts().map(|raft| raft.log_bytes).sum()
-    }
-
-    /// `used_memory`: the data set and the buffers of clients.
-    pub fn used_bytes(&self) -> u64 {
-        self.data.memory_bytes + self.scripts.compiled_bytes + self.clients.memory_bytes
-    }
-}
-
-/// Connections, now.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct ClientFacts {
-    /// Open connections of clients.
-    pub connected: u64,
-    /// Channels, patterns and shard channels that clients of this node have subscribed to.
-    pub subscribed: [usize; 3],
-    /// Clients that have subscribed to any.
-    pub subscribers: usize,
-    /// Clients that watch keys.
-    pub watching: usize,
-    /// Figures of CLIENT TRACKING: the clients, and what they cache.
-    pub tracking: Figures,
-    /// Clients whose command waits for other clients, or for the end of CLIENT PAUSE.
-    pub blocked: u64,
-    /// Blocked clients with a timeout.
-    pub with_timeout: usize,
-    /// Keys that clients of all nodes wait for; known to the leader.
-    pub awaited_keys: usize,
-    /// Memory of all connections.
-    pub memory_bytes: u64,
-    /// The largest buffer of requests.
-    pub largest_input_bytes: u64,
-    /// The most reply bytes that wait for one client.
-    pub largest_output_bytes: u64,
-}
-
-/// What is on disk.
-#[derive(Clone, Debug, Default)]
-pub struct Persistence {
-    /// The log's tail is being replayed, or no leader is known yet.
-    pub is_loading: bool,
-    /// A checkpoint is being written.
-    pub is_checkpointing: bool,
-    /// Changes of keys since the last RDB file, or since the start.
-    pub changes: u64,
-    /// Unix time of the last durable checkpoint.
-    pub last_checkpoint_seconds: u64,
-    /// RDB files that were written.
-    pub saves: SavesFacts,
-    /// RDB files that are loaded.
-    pub imports: ImportsFacts,
-    /// Whether keys are left off the disk.
-    pub memory_only: MemoryOnlyStatus,
-}
-
-/// What was counted since the start or the last CONFIG RESETSTAT.
-#[derive(Clone, Copy, Debug, Default)]
-#[expect(missing_docs, reason = "the fields are named as in INFO")]
-pub struct CounterFacts {
-    pub connections_received: u64,
-    pub commands_processed: u64,
-    pub net_input_bytes: u64,
-    pub net_output_bytes: u64,
-    pub rates: Rates,
-    pub rejected_connections: u64,
-    /// Full syncs of replicas of Redis, partial ones, and refused partial ones.
-    pub syncs: [u64; 3],
-    pub evicted_clients: u64,
-    pub client_query_buffer_limit_disconnections: u64,
-    pub client_output_buffer_limit_disconnections: u64,
-    /// Time during which data exceeded its limit and keys had to be evicted.
-    pub eviction_exceeded_ms: u64,
-    pub error_replies: u64,
-    pub lazyfree_pending_objects: u64,
-    pub lazyfreed_objects: u64,
-    /// Keys that are only on disk, while the node loads its keys after a start.
-    pub keys_to_load: u64,
-    /// Refused logins, commands, keys, channels and databases.
-    pub acl_denials: [u64; 5],
-    pub follower_reads: u64,
-    pub follower_read_backoffs: u64,
-    pub cross_region_transactions: u64,
-    pub cross_region_batches: u64,
-    pub cross_region_runs: u64,
-    pub cross_region_waits: u64,
+#[derive(Default)]
+struct Parts {
+    clients: OnceCell<Vec<Arc<Client>>>,
+    client_bytes: OnceCell<u64>,
+    tracking: OnceCell<Figures>,
+    memory: OnceCell<ProcessMemory>,
+    pages: OnceCell<Fragmentation>,
+    cpu: OnceCell<CpuTimes>,
+    data: OnceCell<(Vec<RegionFacts>, DatasetStats)>,
+    scripts: OnceCell<Kept>,
+    indexing: OnceCell<IndexStatus>,
+    saves: OnceCell<SavesFacts>,
+    memory_only: OnceCell<MemoryOnlyStatus>,
+    backups: OnceCell<BackupFacts>,
+    raft: OnceCell<Status>,
+    other_rafts: OnceCell<Vec<Status>>,
+    lease_ns: OnceCell<u64>,
+    links: OnceCell<Vec<LinkStatus>>,
+    primary: OnceCell<Option<Primary>>,
+    calls: OnceCell<u64>,
+    commands: OnceCell<Vec<CommandCounters>>,
+    latencies: OnceCell<Latencies>,
 }
 
 /// One command in `commandstats`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CommandCounters {
+pub(super) struct CommandCounters {
     /// `get`, `config|set`.
-    pub name: String,
+    pub(super) name: &'static str,
     /// Executed.
-    pub calls: u64,
+    pub(super) calls: u64,
     /// Total execution time.
-    pub micros: u64,
+    pub(super) micros: u64,
     /// Refused before it was executed.
-    pub rejected: u64,
+    pub(super) rejected: u64,
     /// Executed and answered with an error.
-    pub failed: u64,
+    pub(super) failed: u64,
     /// How long clients waited for it.
-    pub latency: Histogram,
+    pub(super) latency: Histogram,
 }
 
-/// One database in `keyspace`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DatabaseFacts {
-    /// 0 to 15.
-    pub index: u8,
-    /// Keys.
-    pub keys: u64,
-    /// Keys with an expiry.
-    pub expires: u64,
-    /// Mean time to live of the keys with an expiry.
-    pub avg_ttl_ms: u64,
-}
+impl<'s> Facts<'s> {
+    pub(in crate::admin) fn of(shared: &'s Shared) -> Self {
+        Self {
+            shared,
+            settings: shared.store.config.snapshot(),
+            unix_time_us: UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64,
+            kept: Parts::default(),
+        }
+    }
 
-/// The state of defragmentation.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct DefragFacts {
-    /// The pages of the keys, as last measured.
-    pub pages: Fragmentation,
-    /// The CPU percentage that the present run may use, or 0.
-    pub running_percent: u32,
-    /// The time that it has worked.
-    pub busy_ms: u64,
-    /// Hits and misses of allocations, and of keys.
-    pub counts: [u64; 4],
-}
+    pub(super) fn stats(&self) -> &Stats {
+        &self.shared.store.stats
+    }
 
-impl DefragFacts {
+    pub(super) fn root(&self) -> &Root {
+        self.shared.regions.root()
+    }
+
+    /// A figure of each Region of this node.
+    pub(super) fn each<T>(&self, read: fn(&Region) -> T) -> impl Iterator<Item = T> {
+        let each = self.shared.regions.each();
+        each.into_iter().map(move |region| read(&region))
+    }
+
+    /// A figure of each client.
+    pub(super) fn clients<T>(&self, read: fn(&Client) -> T) -> impl Iterator<Item = T> {
+        let all = self.kept.clients.get_or_init(|| self.shared.clients.all());
+        all.iter().map(move |client| read(client))
+    }
+
+    pub(super) fn count_clients(&self, is_counted: fn(&Client) -> bool) -> u64 {
+        self.clients(is_counted).map(u64::from).sum()
+    }
+
+    /// Memory of all connections.
+    pub(in crate::admin) fn client_bytes(&self) -> u64 {
+        *(self.kept.client_bytes).get_or_init(|| self.shared.clients.memory_bytes())
+    }
+
+    pub(super) fn tracking(&self) -> &Figures {
+        (self.kept.tracking).get_or_init(|| self.shared.store.tracking.figures())
+    }
+
+    /// Memory of the process and of the machine.
+    pub(in crate::admin) fn memory(&self) -> &ProcessMemory {
+        self.kept.memory.get_or_init(process::memory)
+    }
+
+    /// `used_memory`: the data set and the buffers of clients.
+    pub(in crate::admin) fn used_bytes(&self) -> u64 {
+        self.data().memory_bytes + self.scripts().compiled_bytes + self.client_bytes()
+    }
+
+    /// The peak of used memory, including the present. A peak that was shown once never falls.
+    pub(in crate::admin) fn peak_bytes(&self) -> u64 {
+        let (counters, used) = (&self.shared.store.counters, self.used_bytes());
+        let peak = &counters.memory_peak_bytes;
+        peak.fetch_max(used, Ordering::Relaxed).max(used)
+    }
+
+    /// The pages of the keys, as defragmentation has last measured them.
+    pub(in crate::admin) fn pages(&self) -> &Fragmentation {
+        (self.kept.pages).get_or_init(|| self.stats().defrag.fragmentation())
+    }
+
     /// The memory of the keys' pages, divided by that of the keys. 1 before the first measurement.
-    pub fn ratio(&self) -> f64 {
-        self.pages.active_bytes.max(1) as f64 / self.pages.allocated_bytes.max(1) as f64
+    pub(in crate::admin) fn page_ratio(&self) -> f64 {
+        self.pages().active_bytes.max(1) as f64 / self.pages().allocated_bytes.max(1) as f64
+    }
+
+    pub(super) fn cpu(&self) -> &CpuTimes {
+        self.kept.cpu.get_or_init(process::cpu_times)
+    }
+
+    /// The Regions that this node has, the Root first. Waits for their locks.
+    pub(super) fn regions(&self) -> &[RegionFacts] {
+        &self.regions_and_sum().0
+    }
+
+    /// The sum over [`Self::regions`]. The counters include Regions that have ended.
+    pub(in crate::admin) fn data(&self) -> &DatasetStats {
+        &self.regions_and_sum().1
+    }
+
+    fn regions_and_sum(&self) -> &(Vec<RegionFacts>, DatasetStats) {
+        self.kept.data.get_or_init(|| {
+            // Under one lock, so that a Region that is ending counts exactly once.
+            let (each, ended) = {
+                let ended = self.shared.store.counters.ended_regions.lock();
+                (self.shared.regions.each(), ended.clone())
+            };
+            let regions = Vec::from_iter(each.iter().map(|region| RegionFacts::of(region)));
+            let mut data = sum(regions.iter());
+            data.add_counts(&ended);
+            (regions, data)
+        })
+    }
+
+    /// The number of keys in all databases.
+    pub(in crate::admin) fn keys(&self) -> u64 {
+        self.data().keys.iter().sum()
+    }
+
+    /// The sum over the Regions that DBSIZE counts. A master of a Redis Cluster reports only the Regions that it leads.
+    pub(in crate::admin) fn keyspace(&self) -> DatasetStats {
+        let (counts_all, own) = (!self.shared.is_one_of_masters(), self.shared.store.id);
+        let regions = self.regions().iter();
+        sum(regions.filter(|region| counts_all || region.raft.leader == Some(own)))
+    }
+
+    /// Scripts and functions.
+    pub(in crate::admin) fn scripts(&self) -> &Kept {
+        (self.kept.scripts).get_or_init(|| Kept::of(&self.root().memory()))
+    }
+
+    /// The indexes that this node is building.
+    pub(super) fn indexing(&self) -> &IndexStatus {
+        (self.kept.indexing).get_or_init(|| self.shared.regions.index_status())
+    }
+
+    pub(super) fn saves(&self) -> &SavesFacts {
+        self.kept.saves.get_or_init(|| self.shared.saves.facts())
+    }
+
+    pub(super) fn memory_only(&self) -> &MemoryOnlyStatus {
+        (self.kept.memory_only).get_or_init(|| self.shared.regions.memory_only())
+    }
+
+    pub(super) fn backups(&self) -> &BackupFacts {
+        (self.kept.backups).get_or_init(|| BackupFacts::of(self.shared))
+    }
+
+    /// During an import, and while no leader is known: until the first election, and while no majority is reachable.
+    pub(super) fn is_loading(&self) -> bool {
+        self.raft().leader.is_none() || self.shared.imports.progress().is_some()
+    }
+
+    /// The Root's Peer.
+    pub(super) fn raft(&self) -> &Status {
+        self.kept.raft.get_or_init(|| self.root().status())
+    }
+
+    /// The Peers of all Regions, the Root's first.
+    pub(super) fn rafts(&self) -> impl Iterator<Item = &Status> {
+        let read = || {
+            let each = self.shared.regions.each();
+            each.iter().skip(1).map(|it| it.status()).collect()
+        };
+        std::iter::once(self.raft()).chain(self.kept.other_rafts.get_or_init(read))
+    }
+
+    /// How long this node may answer reads on its own; `u64::MAX` if unlimited.
+    pub(super) fn lease_ns(&self) -> u64 {
+        *(self.kept.lease_ns).get_or_init(|| self.root().lease_left_ns())
+    }
+
+    pub(super) fn sharding(&self) -> Sharding {
+        Sharding::of(&self.root().shard())
+    }
+
+    /// The number of Regions in the cluster.
+    pub(super) fn region_count(&self) -> u64 {
+        1 + self.root().shard().map().regions.len() as u64
+    }
+
+    /// The links to the other nodes.
+    pub(super) fn links(&self) -> &[LinkStatus] {
+        let transport = self.shared.store.transport();
+        (self.kept.links).get_or_init(|| transport.map_or_else(Vec::new, |it| it.links()))
+    }
+
+    /// Whether Prometheus gets series about other nodes. A removed node no longer hears from them, and must not raise alerts about them.
+    pub(super) fn reports_others(&self) -> bool {
+        !self.shared.regions.was_removed()
+    }
+
+    /// The ids of the nodes whose recorded series Prometheus gets.
+    pub(super) fn linked_nodes(&self) -> Vec<String> {
+        let links = self.links().iter().filter(|_| self.reports_others());
+        links.map(|link| link.store.to_string()).collect()
+    }
+
+    /// The Redis server that the cluster copies.
+    pub(super) fn primary(&self) -> Option<&Primary> {
+        let primary = self.kept.primary.get_or_init(|| link::primary(self.shared));
+        primary.as_ref()
+    }
+
+    /// The number of commands that clients and scripts have called.
+    pub(super) fn calls(&self) -> u64 {
+        let count = || self.stats().counts.calls() + self.shared.store.called.calls();
+        *self.kept.calls.get_or_init(count)
+    }
+
+    /// The rates per second since the last sample. Takes a new sample if that is old enough.
+    pub(in crate::admin) fn rates(&self) -> Rates {
+        let counters = &self.shared.store.counters;
+        counters.rates(Instant::now(), self.calls())
+    }
+
+    /// The counters of each command that was used, by clients or by scripts.
+    pub(super) fn commands(&self) -> &[CommandCounters] {
+        self.kept.commands.get_or_init(|| {
+            let (store, entries) = (&self.shared.store, self.shared.registry.entries());
+            let times = store.stats.counts.by_id(entries.len());
+            let all = entries.iter().zip(times).map(|(entry, times)| {
+                let mut figures = store.counters.command(entry.id);
+                figures += store.called.command(entry.spec.name);
+                CommandCounters {
+                    name: entry.spec.name,
+                    calls: figures.calls + times.calls,
+                    micros: figures.usec + times.shares_ns / 1000,
+                    latency: times.latency,
+                    rejected: figures.rejected,
+                    failed: figures.failed,
+                }
+            });
+            all.filter(|it| it.calls + it.rejected + it.failed > 0)
+                .collect()
+        })
+    }
+
+    /// The error replies to clients and to scripts, by their code.
+    pub(super) fn errors(&self) -> BTreeMap<String, u64> {
+        let mut errors = self.shared.store.counters.errors();
+        for (code, count) in self.shared.store.called.errors() {
+            *errors.entry(code).or_default() += count;
+        }
+        errors
+    }
+
+    pub(super) fn latencies(&self) -> &Latencies {
+        (self.kept.latencies).get_or_init(|| self.stats().counts.latencies())
     }
 }

@@ -1,13 +1,24 @@
-//! INFO: which sections a caller asked for, and their text.
+//! The statistics of a node, and the command INFO.
+//!
+//! | file | what it holds |
+//! |---|---|
+//! | `table`, `row` | every field of INFO and every metric of Prometheus, one row each |
+//! | `facts`, [`regions`] | the state that rows read |
+//! | `fields`, `replication` | groups of fields whose number varies |
+//! | `samples` | metrics with labels, and histograms |
+//! | `search`, `keysizes` | sections that look into every index or key |
+//! | [`text`], `exposition` | the text formats of INFO and of Prometheus |
 
-pub mod facts;
-pub mod gather;
+pub(super) mod exposition;
+pub(super) mod facts;
+mod fields;
 mod keysizes;
-mod redisraft;
 pub mod regions;
 mod replication;
+mod row;
+mod samples;
 mod search;
-pub mod sections;
+pub(super) mod table;
 pub mod text;
 
 use bytes::BytesMut;
@@ -17,8 +28,9 @@ use node::services::{AdminCall, AdminCommand, Shared};
 use super::answer::encode;
 use super::replication::await_current_offset;
 use super::{ANY_TIME, row};
-use facts::InfoFacts;
-use sections::{InfoSection, SECTIONS};
+use facts::Facts;
+use row::Section;
+use table::SECTIONS;
 use text::Text;
 
 /// The INFO command.
@@ -28,12 +40,14 @@ pub static COMMANDS: &[AdminCommand] = &[row("info", -1, |call| Box::pin(info(ca
 
 /// INFO [section ...]
 async fn info(call: AdminCall) -> CommandResult<BytesMut> {
-    await_current_offset(&call.shared).await;
     let wanted = Vec::from_iter(
         call.args[1..]
             .iter()
             .map(|name| str::from_utf8(name).unwrap_or_default()),
     );
+    if sections(&wanted).any(|section| section.title == "Replication") {
+        await_current_offset(&call.shared).await;
+    }
     let mut text = quick_sections(&call.shared, &wanted);
     keysizes::write(&call.shared, &wanted, &mut text).await?;
     encode(&call, |out| out.verbatim("txt", text.finish().as_bytes()))
@@ -45,37 +59,25 @@ pub fn of(shared: &Shared, wanted: &[&str]) -> String {
 }
 
 fn quick_sections(shared: &Shared, wanted: &[&str]) -> Text {
-    let facts = gather::facts(shared);
-    let mut text = of_facts(&facts, wanted);
-    search::write(shared, &facts, wanted, &mut text);
-    text
-}
-
-/// The text of INFO with these arguments. Without any, it has the default sections. Unknown names are ignored.
-pub fn render(facts: &InfoFacts, wanted: &[&str]) -> String {
-    of_facts(facts, wanted).finish()
-}
-
-fn of_facts(facts: &InfoFacts, wanted: &[&str]) -> Text {
-    let mut text = Text::default();
-    for section in SECTIONS.iter().filter(|section| is_wanted(section, wanted)) {
+    let (facts, mut text) = (Facts::of(shared), Text::default());
+    for section in sections(wanted) {
         text.section(section.title);
-        (section.write)(facts, &mut text);
+        for row in section.rows {
+            row.write_field(&facts, &mut text);
+        }
     }
+    search::write(&facts, wanted, &mut text);
     text
 }
 
-fn is_wanted(section: &InfoSection, wanted: &[&str]) -> bool {
-    if wanted.is_empty() {
-        return section.is_default;
-    }
-    wanted
+/// The sections that these arguments of INFO select. Unknown names are ignored.
+fn sections(wanted: &[&str]) -> impl Iterator<Item = &'static Section> {
+    let names = |word: &str| wanted.iter().any(|name| name.eq_ignore_ascii_case(word));
+    let wants_all = names("all") || names("everything");
+    let wants_default = wanted.is_empty() || names("default");
+    SECTIONS
         .iter()
-        .any(|name| match name.to_ascii_lowercase().as_str() {
-            "all" | "everything" => true,
-            "default" => section.is_default,
-            name => name.eq_ignore_ascii_case(section.title),
-        })
+        .filter(move |it| wants_all || (wants_default && it.is_default) || names(it.title))
 }
 
 #[cfg(test)]

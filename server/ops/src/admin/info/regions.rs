@@ -1,4 +1,4 @@
-//! The Regions of this node: a row for each, and the sums of their figures.
+//! The Regions of this node: the figures of each, and their sums.
 
 use std::time::Duration;
 
@@ -7,9 +7,6 @@ use node::region::Region;
 use raftstore::Status;
 use storage::ids::RegionId;
 use storage::shard::Shard;
-
-use super::facts::InfoFacts;
-use super::text::Text;
 
 /// How long `at_a_glance` waits for a Region's lock.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(20);
@@ -128,33 +125,5 @@ pub(super) fn sum<'r>(regions: impl Iterator<Item = &'r RegionFacts>) -> Dataset
         index_bytes: sum(&|it| it.index_bytes),
         used_disk_bytes: sum(&|it| it.used_disk_bytes),
         is_counting_disk: all.iter().any(|it| it.is_counting_disk),
-    }
-}
-
-/// The fields of INFO raft about Regions. Its other fields describe the Root.
-pub(super) fn fields(facts: &InfoFacts, text: &mut Text) {
-    text.field("raft_regions", facts.region_count);
-    text.field("raft_sharding", facts.sharding.name());
-    if facts.sharding == Sharding::Off {
-        return;
-    }
-    text.field("raft_shard_replicas", facts.shard_replicas);
-    text.field("raft_missing_copies", facts.missing_copies);
-    for (number, region) in facts.regions.iter().enumerate() {
-        let raft = &region.raft;
-        let value = format!(
-            "id={},leader={},role={},term={},slots={},keys={},memory={},commit_index={},applied_index={},log_bytes={}",
-            region.id,
-            raft.leader.map_or(0, |leader| leader.get()),
-            raft.role.name(),
-            raft.term,
-            region.slots,
-            region.keys().unwrap_or(0),
-            region.memory_bytes().unwrap_or(0),
-            raft.commit_index,
-            raft.applied_index,
-            raft.log_bytes
-        );
-        text.field(&format!("raft_region{number}"), value);
     }
 }

@@ -3,20 +3,29 @@
 //! As a rule the replicas are the other members, and offsets are log indexes. While the cluster copies a Redis server, or this node has
 //! replicas of Redis, the section describes that instead, with offsets in bytes.
 
+use node::services::members::Topology;
+use node::services::{good_replicas, link};
 use storage::proto::store::{LinkState, Primary};
 use storage::shard::Slots;
 
-use super::facts::InfoFacts;
+use super::facts::Facts;
 use super::text::Text;
+use crate::admin::replicas::Replicas;
 
-pub(super) fn write(facts: &InfoFacts, text: &mut Text) {
-    let mut id = format!("{:040x}", u128::from_be_bytes(facts.cluster_id));
-    let mut offset = facts.raft.commit_index.get();
-    let stream = facts
-        .backlog
+pub(super) fn write(facts: &Facts<'_>, text: &mut Text) {
+    let (shared, backlog) = (facts.shared, facts.root().backlog().facts());
+    // The leader's address, if this node reports itself as its replica. It is empty if the leader has just been lost.
+    let master = shared.says_replica().then(|| {
+        let members = Topology::of(shared);
+        let leader = members.leader();
+        leader.map_or_else(Default::default, |it| (it.host.clone(), it.port))
+    });
+    let mut id = format!("{:040x}", u128::from_be_bytes(shared.store.cluster_id));
+    let mut offset = facts.raft().commit_index.get();
+    let stream = backlog
         .as_ref()
         .filter(|stream| !stream.replicas.is_empty());
-    match (&facts.primary, &facts.master) {
+    match (facts.primary(), &master) {
         (Some(primary), _) => {
             offset = 0;
             if let Some(position) = &primary.position {
@@ -37,7 +46,7 @@ pub(super) fn write(facts: &InfoFacts, text: &mut Text) {
                 host,
                 (*port).into(),
                 state,
-                facts.raft.applied_index.get(),
+                facts.raft().applied_index.get(),
                 text,
             );
             standing(facts.settings.replication.priority, true, text);
@@ -59,21 +68,12 @@ pub(super) fn write(facts: &InfoFacts, text: &mut Text) {
                 text,
             );
         }
-    } else if facts.primary.is_some() || facts.master.is_some() {
+    } else if facts.primary().is_some() || master.is_some() {
         text.field("connected_slaves", 0);
     } else {
-        text.field("connected_slaves", facts.replicas.connected);
-        for (number, member) in facts.replicas.online.iter().enumerate() {
-            replica_line(
-                number,
-                (&member.host, member.port),
-                !member.snapshot,
-                (member.matched.get(), 0),
-                text,
-            );
-        }
+        members(&Replicas::listed(shared, facts.raft()), text);
     }
-    if let Some(good) = facts.good_replicas {
+    if let Some(good) = good_replicas::count(shared) {
         text.field("min_slaves_good_slaves", good);
     }
     text.field("master_failover_state", "no-failover");
@@ -81,7 +81,7 @@ pub(super) fn write(facts: &InfoFacts, text: &mut Text) {
     text.field("master_replid2", "0".repeat(40));
     text.field("master_repl_offset", offset);
     text.field("second_repl_offset", -1);
-    let kept = facts.backlog.as_ref().map(|stream| &stream.kept);
+    let kept = backlog.as_ref().map(|stream| &stream.kept);
     text.flag("repl_backlog_active", kept.is_some());
     text.field(
         "repl_backlog_size",
@@ -95,6 +95,15 @@ pub(super) fn write(facts: &InfoFacts, text: &mut Text) {
         "repl_backlog_histlen",
         kept.map_or(0, |kept| kept.end - kept.start),
     );
+}
+
+/// The other voters, as replicas.
+pub(super) fn members(replicas: &Replicas, text: &mut Text) {
+    text.field("connected_slaves", replicas.connected);
+    for (number, it) in replicas.online.iter().enumerate() {
+        let progress = (it.matched.get(), 0);
+        replica_line(number, (&it.host, it.port), !it.snapshot, progress, text);
+    }
 }
 
 fn as_replica(host: &str, port: u32, state: LinkState, offset: u64, text: &mut Text) {
@@ -117,8 +126,8 @@ fn standing(priority: u32, is_announced: bool, text: &mut Text) {
     text.flag("replica_announced", is_announced);
 }
 
-fn link(facts: &InfoFacts, primary: &Primary, text: &mut Text) {
-    let now_ms = facts.unix_time_us / 1000 + facts.raft.time_skew_ms;
+fn link(facts: &Facts<'_>, primary: &Primary, text: &mut Text) {
+    let now_ms = facts.unix_time_us / 1000 + facts.raft().time_skew_ms;
     let silent_seconds = match primary.heard_ms {
         0 => -1,
         heard_ms => (now_ms.saturating_sub(heard_ms) / 1000) as i64,
@@ -145,7 +154,7 @@ fn link(facts: &InfoFacts, primary: &Primary, text: &mut Text) {
         }
     }
     text.field("master_failed_commands", primary.failed_commands);
-    for (number, (master, link)) in facts.masters.iter().enumerate() {
+    for (number, (master, link)) in link::masters(facts.shared).iter().enumerate() {
         let status = match link.state() {
             LinkState::Down => "down",
             LinkState::Copying => "sync",

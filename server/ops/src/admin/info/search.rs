@@ -9,7 +9,7 @@ use commands::search::{catch_up_quickly, contents};
 use node::services::Shared;
 use search::{Field, FieldKind, FieldSummary, Schema, Settings, Summary};
 
-use super::facts::InfoFacts;
+use super::facts::Facts;
 use super::text::Text;
 
 /// How long INFO waits for all locks together. After that it has `search_indexes_busy` instead of the sections, because their sums would be wrong.
@@ -22,7 +22,7 @@ type Index = (Arc<Schema>, Summary);
 type Lines = Vec<(String, String)>;
 
 /// Appends the sections that are wanted.
-pub(super) fn write(shared: &Shared, facts: &InfoFacts, wanted: &[&str], text: &mut Text) {
+pub(super) fn write(facts: &Facts<'_>, wanted: &[&str], text: &mut Text) {
     let is_wanted = |name: &str| wanted.iter().any(|it| it.eq_ignore_ascii_case(name));
     let wants_all = ["search", "modules", "everything"]
         .into_iter()
@@ -34,7 +34,7 @@ pub(super) fn write(shared: &Shared, facts: &InfoFacts, wanted: &[&str], text: &
     {
         return;
     }
-    let mut sections = match gather(shared) {
+    let mut sections = match gather(facts.shared) {
         Some(indexes) => of_indexes(facts, &indexes),
         None => vec![("search_indexes", lines([("indexes_busy", 1)]))],
     };
@@ -99,7 +99,7 @@ fn lines<T: ToString>(pairs: impl IntoIterator<Item = (&'static str, T)>) -> Lin
         .collect()
 }
 
-fn of_indexes(facts: &InfoFacts, indexes: &[Index]) -> Vec<(&'static str, Lines)> {
+fn of_indexes(facts: &Facts<'_>, indexes: &[Index]) -> Vec<(&'static str, Lines)> {
     let each = |figure: fn(&Summary) -> u64| indexes.iter().map(move |it| figure(&it.1));
     let mut sum = Summary::default();
     indexes.iter().for_each(|it| sum.add(it.1.clone()));
@@ -107,7 +107,7 @@ fn of_indexes(facts: &InfoFacts, indexes: &[Index]) -> Vec<(&'static str, Lines)
         ("number_of_indexes", indexes.len() as u64),
         (
             "number_of_active_indexes_indexing",
-            facts.index_status.backfills,
+            facts.indexing().backfills,
         ),
         ("total_num_docs_in_indexes", sum.documents),
     ];
@@ -157,10 +157,10 @@ fn of_indexes(facts: &InfoFacts, indexes: &[Index]) -> Vec<(&'static str, Lines)
 }
 
 /// The queries of this node's clients, from the statistics of commands and errors.
-fn of_queries(facts: &InfoFacts) -> [(&'static str, Lines); 2] {
+fn of_queries(facts: &Facts<'_>) -> [(&'static str, Lines); 2] {
     let (mut queries, mut commands, mut micros) = (0, 0, 0);
-    for command in &facts.commands {
-        let is_query = ["ft.search", "ft.aggregate", "ft.hybrid"].contains(&&command.name[..]);
+    for command in facts.commands() {
+        let is_query = ["ft.search", "ft.aggregate", "ft.hybrid"].contains(&command.name);
         if is_query || command.name == "ft.cursor" {
             let answered = command.calls.saturating_sub(command.failed);
             queries += answered * u64::from(is_query);
@@ -168,13 +168,8 @@ fn of_queries(facts: &InfoFacts) -> [(&'static str, Lines); 2] {
             micros += command.micros;
         }
     }
-    let count = |codes: &[&str]| -> u64 {
-        let errors = facts
-            .errors
-            .iter()
-            .filter(|(code, _)| codes.contains(&&code[..]));
-        errors.map(|(_, count)| count).sum()
-    };
+    let by_code = facts.errors();
+    let count = |codes: &[&str]| -> u64 { codes.iter().filter_map(|it| by_code.get(*it)).sum() };
     let totals = [
         ("total_queries_processed", queries),
         ("total_query_commands", commands),

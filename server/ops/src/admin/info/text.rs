@@ -32,11 +32,6 @@ impl Text {
         self.field(name, u8::from(is_set));
     }
 
-    /// Adds fields that count something which does not happen here.
-    pub fn zeros(&mut self, names: &[&str]) {
-        names.iter().for_each(|name| self.field(name, 0));
-    }
-
     /// Adds a number of bytes twice, the second time for people: `name:1048576`, `name_human:1.00M`.
     pub fn bytes(&mut self, name: &str, bytes: u64) {
         self.field(name, bytes);
