@@ -179,3 +179,26 @@ fn a_follower_learns_from_evictions_that_it_is_a_cache() {
     assert!(bench.evict(victims[0].clone()));
     assert!(bench.dataset.cache().evicts());
 }
+
+/// A node loads its keys before it leads. Only writes that nobody has made room for show that the data is a store's.
+#[test]
+fn a_cache_that_starts_with_a_lower_limit_stays_one_until_it_is_written() {
+    let mut bench = filled(EvictionPolicy::NoEviction);
+    let used = bench.dataset.data_bytes();
+    bench.checkpoint();
+    bench.reopen();
+    bench.limit(|it| (it.maxmemory_bytes, it.policy) = (used / 2, EvictionPolicy::AllKeysLru));
+    bench.dataset.presume_cache();
+    let read_all = |bench: &mut Bench| {
+        bench.entry(0, |txn| {
+            (0..KEYS).for_each(|n| assert!(txn.touch(&key(n)).unwrap()));
+        });
+        assert!(bench.dataset.drop_cold(usize::MAX) > 0);
+    };
+    read_all(&mut bench);
+    assert!(bench.dataset.cache().evicts());
+    bench.set(b"new", b"value");
+    bench.checkpoint();
+    read_all(&mut bench);
+    assert!(bench.dataset.cache().is_held_back());
+}

@@ -87,6 +87,8 @@ pub struct Capacity {
     cache: CacheStatus,
     /// All keys belong in memory, under any policy.
     pub(super) is_memory_only: bool,
+    /// A checkpoint of this data set has had keys.
+    pub(super) is_written: bool,
     share: MemoryShare,
     /// See [`Dataset::set_data_budget`].
     data_budget_bytes: Option<u64>,
@@ -121,9 +123,11 @@ impl Capacity {
     }
 
     /// Notes that objects were dropped. Without `maxdisk`, data with cold keys counts as a store, unless this node learns otherwise.
+    /// Data that was only loaded shows nothing: a cache may start with a lower limit, and loads its keys before it leads.
     pub(super) fn note_drops(&mut self) {
         let is_in_memory = self.limits.resource() == Resource::Memory;
-        self.cache.end_presumption_if(is_in_memory);
+        self.cache
+            .end_presumption_if(is_in_memory && self.is_written);
     }
 
     /// Whether it is meant as a cache that has all its keys in memory.

@@ -283,6 +283,7 @@ impl Dataset {
             return None;
         }
         self.mark_if_partial();
+        self.capacity.is_written |= self.databases.write_set_records() > 0;
         let mut system = vec![(
             keys::apply_state(self.region),
             Some(Bytes::from(self.applied.encode_to_vec())),
