@@ -10,15 +10,8 @@ fn connect(node: &Server) -> Client {
     until("it listens", || Client::connect(node.port()).ok())
 }
 
-/// Whether these credentials work, once the node has confirmed its users.
+/// Whether these credentials work. Until a leader has confirmed the node's users, as for a [`login`], they may be out of date.
 fn accepts(node: &Server, credentials: &str) -> bool {
-    until("the node has a leader", || {
-        let client = &mut connect(node);
-        client.call(&["EXISTS", "key"]).ok().filter(|reply| {
-            let error = reply.as_str().unwrap_or_default();
-            !reply.is_error() || error.starts_with("NOAUTH")
-        })
-    });
     say(&mut connect(node), &format!("AUTH {credentials}")) == "OK"
 }
 
@@ -76,6 +69,7 @@ fn edits_are_in_force_before_the_first_client_is_served() {
     assert!(!say(client, "LATENCY DOCTOR").contains("differs"));
     assert_eq!(say(client, "ACL DELUSER own"), "1");
     restart(&mut node);
+    login(&node, "shop rotated");
     assert!(!accepts(&node, "own 1"));
 }
 
@@ -125,6 +119,7 @@ fn requirepass_changes_on_all_nodes_and_survives_their_restarts() {
     assert_eq!(say(operator, "CONFIG SET requirepass second"), "OK");
     let only = |cluster: &Cluster, password: &str| {
         for node in &cluster.nodes {
+            login(node, password);
             for it in ["first", "second", "third"] {
                 assert_eq!(accepts(node, it), it == password, "{it}");
             }
