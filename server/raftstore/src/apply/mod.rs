@@ -99,6 +99,8 @@ pub(crate) struct ApplyWorker {
     has_upkeep: bool,
     /// A checkpoint has ended since the last upkeep, so the objects that it saved may be dropped.
     has_clean: bool,
+    /// [`ApplyTask::whole_bytes`] since the last checkpoint began. The driver executes none of these entries.
+    whole_bytes: usize,
     /// The last check for dead records. `None` at first, so that the leftovers of the previous process are checked at once.
     last_reclaim: Option<Instant>,
     purges: Purges,
@@ -175,6 +177,7 @@ impl ApplyWorker {
             last_upkeep: now,
             has_upkeep: false,
             has_clean: false,
+            whole_bytes: 0,
             last_reclaim: None,
             purges: Purges::default(),
             waiting: CheckpointWaiters::default(),
@@ -329,6 +332,7 @@ impl ApplyWorker {
             self.read_ahead_of(LogIndex(first.entry.index));
         }
         let (machine, bytes) = (&self.machine, task.size_bytes());
+        self.whole_bytes += task.whole_bytes();
         let before = machine.reserved_bytes();
         let has_room = || machine.reserved_bytes().wrapping_sub(before) < FULL_BYTES;
         let goes_on = |index| has_room() && !self.read_ahead.is_due(machine, index);
@@ -342,6 +346,7 @@ impl ApplyWorker {
             .progress
             .bytes
             .fetch_add(bytes - task.size_bytes(), Ordering::Relaxed);
+        self.whole_bytes -= task.whole_bytes();
         if task.entries.is_empty() {
             self.link.report(ApplyReport::Applied(applied));
         } else {
@@ -543,7 +548,10 @@ impl ApplyWorker {
             limit,
         );
         let is_idle = idle_work == IdleWork::Checkpoint;
-        let is_full = fills(&self.budget.changed, bytes) || (long && changed);
+        // With `memory-only`, the change sets of cross-Region transactions fill the log's memtable, but no write set.
+        let is_full = fills(&self.budget.changed, bytes)
+            || (long && changed)
+            || fills(&self.budget.applied, self.whole_bytes);
         if is_full || aged || is_awaited || is_idle || self.budget.is_called() {
             self.start_checkpoint();
         } else if idle_work == IdleWork::Tidy {
@@ -565,6 +573,7 @@ impl ApplyWorker {
         let limit_bytes = self.options.checkpoint_bytes;
         let frozen = self.machine.freeze(&mut self.machine.change(), limit_bytes);
         self.link.progress.bytes.store(0, Ordering::Relaxed);
+        self.whole_bytes = 0;
         self.budget.note_freeze(frozen.is_some());
         match frozen {
             Some(checkpoint) => {

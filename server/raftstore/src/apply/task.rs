@@ -7,7 +7,7 @@ use raft::eraftpb::Entry;
 use state_machine::Machine;
 use storage::ids::{LogIndex, StoreId, Term};
 use storage::level::Level;
-use storage::peer_storage::is_stub;
+use storage::peer_storage::{SYNCED_CONTEXT, is_stub};
 use storage::proto::command::{RaftCmdRequest, RaftCmdResponse, ResponseHeader};
 use storage::proto::raft::ConfState;
 use storage::proto::store::Region;
@@ -158,6 +158,13 @@ impl ApplyTask {
             .iter()
             .map(|committed| committed.entry.data.len())
             .sum()
+    }
+
+    /// The part of [`Self::size_bytes`] that the log stores even with `memory-only`.
+    pub(crate) fn whole_bytes(&self) -> usize {
+        let entries = self.entries.iter().map(|committed| &committed.entry);
+        let whole = entries.filter(|entry| entry.context == SYNCED_CONTEXT);
+        whole.map(|entry| entry.data.len()).sum()
     }
 
     /// Whether [`CommittedEntry::takes_long`] holds for any of the entries.

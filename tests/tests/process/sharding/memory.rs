@@ -1,5 +1,6 @@
 //! `maxmemory` is the limit of a node, however many Regions it has.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tempfile::TempDir;
@@ -235,4 +236,37 @@ fn keys_of_a_slot_that_transactions_keep_busy_expire_and_are_evicted() {
         assert_eq!(write(&mut client, "{busy}", LIMIT_MB + 2), 0);
         until_within_limit(&mut client);
     });
+}
+
+/// The log of a memory-only cluster stores change sets whole, and has them in memory until a checkpoint.
+#[test]
+fn change_sets_do_not_gather_in_the_log_of_a_memory_only_cache() {
+    const MOST_WRITTEN_MB: usize = 32;
+    let options = [
+        LIMIT,
+        LRU,
+        ["--regions-per-node", "1"],
+        ["--memory-only", "yes"],
+    ];
+    let cluster = Cluster::start(&options.concat());
+    shard(&cluster.nodes, "ON");
+    let mut client = cluster.nodes[0].client();
+    until("the keys are only in memory", || {
+        (client.info("persistence", "memory_only_keys") == "memory").then_some(())
+    });
+    let (keys, value) = (
+        Vec::from_iter((0..KEYS_PER_MB).map(|it| it.to_string())),
+        "x".repeat(VALUE_BYTES),
+    );
+    let pairs = keys.iter().flat_map(|key| [key.as_str(), &value]);
+    let command = Vec::from_iter(["MSET"].into_iter().chain(pairs));
+    let mut checkpoints = BTreeSet::new();
+    let has_checkpoints = (0..MOST_WRITTEN_MB).any(|_| {
+        until("it writes", || {
+            (client.text(&command) == "OK").then_some(())
+        });
+        checkpoints.insert(client.info("raft", "raft_checkpoint_index"));
+        checkpoints.len() > 4
+    });
+    assert!(has_checkpoints, "only {checkpoints:?}");
 }
