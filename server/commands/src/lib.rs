@@ -13,7 +13,7 @@
 //! | [`context`] | What a handler may access: keys, a fixed time and seeded randomness, but no socket, clock or configuration |
 //! | [`args`] | The cursor from which a handler takes its arguments |
 //! | [`error`] | The error replies, with the same texts as in Redis |
-//! | [`table`] | Lookup of a command by name |
+//! | [`table`], [`name_index`] | Lookup of a command by name |
 //! | [`budget`] | The memory and work limits of one command |
 //! | [`effects`] | Translation of writes into commands for Redis replicas |
 //!
@@ -34,6 +34,7 @@ pub mod glob;
 pub mod key_specs;
 pub mod links;
 pub mod long_double;
+pub mod name_index;
 pub mod needs;
 pub mod number;
 pub mod positions;

@@ -1,5 +1,7 @@
 //! Finds the keys among a request's arguments. A row's [`Keys`] are derived from its key specs at compile time, so no request scans those.
 
+use std::ops::Range;
+
 use crate::key_specs::{KeySpec, Place};
 use crate::number::parse_usize;
 
@@ -97,36 +99,31 @@ impl Keys {
     }
 
     /// The positions of the keys among `args`, the name first. Empty if the `numkeys` argument is invalid.
+    #[inline]
     pub fn positions(self, args: &[&[u8]]) -> impl Iterator<Item = usize> {
-        let argc = args.len() as i64;
         let counted = match usize::try_from(self.counted) {
             Ok(at) if at > 0 => self.counted_range(args, at),
             _ => Some(0..0),
         };
-        let last = if self.last < 0 {
-            argc + i64::from(self.last)
-        } else {
-            i64::from(self.last)
-        };
-        let last = if self.first == 0 || counted.is_none() {
-            -1
-        } else {
-            last.min(argc - 1)
+        let end = match usize::try_from(self.last) {
+            _ if self.first == 0 || counted.is_none() => 0,
+            Ok(last) => args.len().min(last + 1),
+            Err(_) => args.len().saturating_add_signed(self.last as isize + 1),
         };
         let listed = self.or_listed.then(|| first_listed(args)).flatten();
-        listed
-            .map_or(i64::from(self.first)..=last, |first| {
-                first as i64..=argc - 1
-            })
-            .step_by(self.step.max(1) as usize)
-            .map(|position| position as usize)
-            .chain(counted.unwrap_or(0..0).step_by(self.counted_step as usize))
-            .chain(self.words.and_then(|words| words.position(args)))
-            .chain(self.streams_range(args))
+        let range = listed.map_or(self.first as usize..end, |first| first..args.len());
+        let word = self.words.and_then(|words| words.position(args));
+        Positions([
+            (range, self.step.max(1) as usize),
+            (counted.unwrap_or(0..0), self.counted_step as usize),
+            (word.map_or(0..0, |at| at..at + 1), 1),
+            (self.streams_range(args), 1),
+        ])
     }
 
     /// The positions of the keys after STREAMS. Skips the arguments of earlier options, because they may be the word STREAMS too.
-    fn streams_range(self, args: &[&[u8]]) -> std::ops::Range<usize> {
+    #[inline]
+    fn streams_range(self, args: &[&[u8]]) -> Range<usize> {
         let mut at = self.streams;
         while at > 0
             && let Some(arg) = args.get(at)
@@ -142,10 +139,28 @@ impl Keys {
         0..0
     }
 
-    fn counted_range(self, args: &[&[u8]], at: usize) -> Option<std::ops::Range<usize>> {
+    fn counted_range(self, args: &[&[u8]], at: usize) -> Option<Range<usize>> {
         let count = parse_usize(args.get(at)?)?;
         let (first, len) = (at + 1, count.checked_mul(self.counted_step as usize)?);
         (len > 0 && len <= args.len() - first).then(|| first..first + len)
+    }
+}
+
+/// Ranges of positions, each with its step. A chain of [`Iterator::step_by`] would divide, and is much larger.
+struct Positions([(Range<usize>, usize); 4]);
+
+impl Iterator for Positions {
+    type Item = usize;
+
+    #[inline]
+    fn next(&mut self) -> Option<usize> {
+        let (range, step) = self
+            .0
+            .iter_mut()
+            .find(|(range, _)| range.start < range.end)?;
+        let at = range.start;
+        range.start += *step;
+        Some(at)
     }
 }
 

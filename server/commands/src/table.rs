@@ -1,17 +1,12 @@
-//! Looks up commands by name, ignoring case and without allocation: the table of data commands is on every hot path.
+//! Looks up commands and subcommands by name.
 
 use std::sync::LazyLock;
 
+use crate::name_index::NameIndex;
 use crate::spec::{Command, DataHandler};
 
-/// Longest name of a command; a longer one is unknown.
-const MAX_NAME_LEN: usize = 32;
-
 /// A look-up table of commands of one kind of handler.
-pub struct Table<H: 'static> {
-    /// Open addressing, a power of two of slots, at most half full.
-    slots: Vec<Option<&'static Command<H>>>,
-}
+pub struct Table<H: 'static>(NameIndex<&'static Command<H>>);
 
 /// What a look-up found.
 #[derive(Clone, Copy, Debug)]
@@ -32,43 +27,12 @@ pub enum Lookup<H: 'static> {
 impl<H: Copy> Table<H> {
     /// A table of these rows. Panics if two rows have the same name.
     pub fn new(rows: impl Iterator<Item = &'static Command<H>>) -> Self {
-        let rows: Vec<_> = rows.collect();
-        let mut table = Self {
-            slots: vec![None; (rows.len() * 4).next_power_of_two().max(4)],
-        };
-        for row in rows {
-            let name = row.spec.name.as_bytes();
-            assert!(
-                table.by_name(name).is_none(),
-                "two commands are named {}",
-                row.spec.name
-            );
-            let mut at = hash(name) as usize & table.mask();
-            while table.slots[at].is_some() {
-                at = (at + 1) & table.mask();
-            }
-            table.slots[at] = Some(row);
-        }
-        table
-    }
-
-    fn mask(&self) -> usize {
-        self.slots.len() - 1
+        Self(NameIndex::new(rows.map(|row| (row.spec.name, row))))
     }
 
     /// The command of this name, ignoring case. Containers are found too.
     pub fn by_name(&self, name: &[u8]) -> Option<&'static Command<H>> {
-        if name.len() > MAX_NAME_LEN {
-            return None;
-        }
-        let mut at = hash(name) as usize & self.mask();
-        while let Some(row) = self.slots[at] {
-            if row.spec.name.as_bytes().eq_ignore_ascii_case(name) {
-                return Some(row);
-            }
-            at = (at + 1) & self.mask();
-        }
-        None
+        self.0.get(name)
     }
 
     /// The row whose [`Spec::name`](crate::spec::Spec::name) is exactly this, also of a subcommand.
@@ -100,15 +64,8 @@ impl<H: Copy> Table<H> {
 
     /// Every row, in no particular order.
     pub fn rows(&self) -> impl Iterator<Item = &'static Command<H>> {
-        self.slots.iter().flatten().copied()
+        self.0.values()
     }
-}
-
-/// FNV-1a over the lower-case name. Names come from a fixed set: nobody can provoke collisions in the table.
-fn hash(name: &[u8]) -> u64 {
-    name.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(byte.to_ascii_lowercase())).wrapping_mul(0x0000_0100_0000_01b3)
-    })
 }
 
 /// All data commands.

@@ -2,13 +2,11 @@
 
 use base::acl::Profile;
 use commands::key_specs::INSPECT;
+use commands::name_index::NameIndex;
 use commands::spec::{Command, DataCommand, DataHandler, Flags, Group, Spec};
 use state_machine::{Call, Renames};
 
 use super::{AdminCommand, SessionCommand};
-
-/// Longest name of a command; a longer one is unknown.
-const MAX_NAME_LEN: usize = 32;
 
 /// A command that begins, ends or guards a transaction. The pipeline runner executes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,8 +122,8 @@ pub enum Lookup<'r> {
 /// All commands.
 pub struct Registry {
     entries: Vec<RegistryEntry>,
-    /// Open addressing into `entries` (containers and plain commands only), at most a quarter full.
-    slots: Vec<Option<u32>>,
+    /// The ids of containers and plain commands.
+    ids: NameIndex<usize>,
     /// `rename-command`: the ids of renamed commands, each with its new name. `None` disables the command.
     renamed: Vec<(usize, Option<String>)>,
     /// The same, for scripts.
@@ -149,7 +147,7 @@ impl Registry {
     pub fn new(session: &[&'static [SessionCommand]], admin: &[&'static [AdminCommand]]) -> Self {
         let mut registry = Self {
             entries: Vec::new(),
-            slots: Vec::new(),
+            ids: NameIndex::new(std::iter::empty()),
             renamed: Vec::new(),
             renames: Renames::default(),
         };
@@ -180,7 +178,8 @@ impl Registry {
         for row in TRANSACTION_COMMANDS {
             registry.add(row, CommandHandler::Transaction, &[]);
         }
-        registry.index();
+        let named = registry.entries.iter().map(|it| (it.spec.name, it.id));
+        registry.ids = NameIndex::new(named.filter(|(name, _)| !name.contains('|')));
         registry
     }
 
@@ -214,25 +213,6 @@ impl Registry {
             id,
             subcommands: id..id,
         });
-    }
-
-    fn index(&mut self) {
-        self.slots = vec![None; (self.entries.len() * 4).next_power_of_two()];
-        for id in 0..self.entries.len() {
-            let name = self.entries[id].spec.name;
-            if name.contains('|') {
-                continue;
-            }
-            assert!(
-                self.by_name(name.as_bytes()).is_none(),
-                "two commands are named {name}"
-            );
-            let mut at = self.slot(name.as_bytes());
-            while self.slots[at].is_some() {
-                at = self.next(at);
-            }
-            self.slots[at] = Some(id as u32);
-        }
     }
 
     /// Renames a command. An empty name disables it. A command that only Redis or Valkey has is ignored.
@@ -271,18 +251,6 @@ impl Registry {
         !self.renamed.is_empty()
     }
 
-    fn slot(&self, name: &[u8]) -> usize {
-        // FNV-1a over the lower-case name: names come from a fixed set, nobody can provoke collisions.
-        let hash = name.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-            (hash ^ u64::from(byte.to_ascii_lowercase())).wrapping_mul(0x0000_0100_0000_01b3)
-        });
-        (hash ^ (hash >> 32)) as usize & (self.slots.len() - 1)
-    }
-
-    fn next(&self, at: usize) -> usize {
-        (at + 1) & (self.slots.len() - 1)
-    }
-
     /// The command of this name.
     pub fn by_name(&self, name: &[u8]) -> Option<&RegistryEntry> {
         let entry = self.by_own_name(name);
@@ -302,18 +270,7 @@ impl Registry {
 
     /// The command of this name, whatever `rename-command` says.
     pub fn by_own_name(&self, name: &[u8]) -> Option<&RegistryEntry> {
-        if name.len() > MAX_NAME_LEN {
-            return None;
-        }
-        let mut at = self.slot(name);
-        while let Some(id) = self.slots[at] {
-            let entry = &self.entries[id as usize];
-            if entry.spec.name.as_bytes().eq_ignore_ascii_case(name) {
-                return Some(entry);
-            }
-            at = self.next(at);
-        }
-        None
+        self.entries.get(self.ids.get(name)?)
     }
 
     /// The command or `container|subcommand` of this full name.
