@@ -245,12 +245,16 @@ pub fn reserve_small_collections(
         return Ok(());
     }
     // Further keys are only read, or are alternatives of which one changes.
-    let mut keys = command.sources(args).filter_map(|at| args.get(at)).take(2);
-    keys.try_for_each(|key| match flat_bytes_at(txn, key)? {
-        ..UNCOUNTED_BYTES => Ok(()),
-        // The edited buffer has room to grow, or the write set has a copy.
-        bytes => reserve_in(txn, key, 2 * bytes, 2 * bytes),
-    })
+    let keys = command.sources(args).filter_map(|at| args.get(at)).take(2);
+    for key in keys {
+        if txn.may_have_flat_bytes(key, UNCOUNTED_BYTES)
+            && let bytes @ UNCOUNTED_BYTES.. = flat_bytes_at(txn, key)?
+        {
+            // The edited buffer has room to grow, or the write set has a copy.
+            reserve_in(txn, key, 2 * bytes, 2 * bytes)?;
+        }
+    }
+    Ok(())
 }
 
 /// Reserves the memory for undoing a change of a large list or stream, which saves a whole node. The undo of other commands saves the pages

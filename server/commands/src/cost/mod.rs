@@ -18,7 +18,7 @@ mod candidates;
 mod size;
 mod visits;
 
-use keyspace::dataset::View;
+use keyspace::dataset::{Txn, View};
 use keyspace::types::Limits;
 
 use super::args::Args;
@@ -172,18 +172,24 @@ impl DataCommand {
     pub fn fuel_used(
         &self,
         estimate: Estimate,
-        view: &View<'_>,
+        txn: &Txn<'_>,
         args: &[&[u8]],
         reply: &[u8],
     ) -> storage::Result<u64> {
-        let stored = match (self.traits.cost, self.stores_at(args)) {
-            _ if reply.starts_with(b"-") => 0,
-            (Cost::Grows, _) => {
-                let bytes = size::string_bytes(view, args[1])?;
-                bytes.saturating_sub(estimate.string_bytes) / BYTES_READ
+        let (grows, stores_at) = (
+            matches!(self.traits.cost, Cost::Grows),
+            self.stores_at(args),
+        );
+        if reply.starts_with(b"-") || !(grows || stores_at.is_some()) {
+            return Ok(estimate.fuel);
+        }
+        let view = &txn.view_of(txn.db());
+        let stored = match stores_at.filter(|_| !grows) {
+            Some(at) => visits::storing(view, args[at])?,
+            None => {
+                size::string_bytes(view, args[1])?.saturating_sub(estimate.string_bytes)
+                    / BYTES_READ
             }
-            (_, Some(at)) => visits::storing(view, args[at])?,
-            (_, None) => 0,
         };
         view.forget_lookups();
         Ok(estimate.fuel.saturating_add(stored))

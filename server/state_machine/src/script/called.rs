@@ -238,20 +238,22 @@ impl AllCalled {
         if called.commands.is_empty() && called.errors.is_empty() {
             return;
         }
-        let script: Vec<&[u8]> = called.script.iter().map(Vec::as_slice).collect();
-        for Shown { db, name, args } in called.shown.into_iter().flatten() {
-            let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-            self.monitors
-                .show(CommandOrigin::Script(&script), db.get(), name, &args);
+        if let Some(shown) = &called.shown {
+            let script: Vec<&[u8]> = called.script.iter().map(Vec::as_slice).collect();
+            for Shown { db, name, args } in shown {
+                let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+                self.monitors
+                    .show(CommandOrigin::Script(&script), db.get(), name, &args);
+            }
         }
         let mut totals = self.totals.lock();
-        for (name, counted) in called.commands {
-            let total = totals.commands.entry(name).or_default();
+        for (name, counted) in &called.commands {
+            let total = totals.commands.entry(*name).or_default();
             total.figures += counted.figures;
             total.nanos += counted.nanos;
         }
-        for (code, count) in called.errors.into_iter().filter(|(_, count)| *count > 0) {
-            *totals.errors.entry(code).or_default() += count;
+        for (code, count) in called.errors.iter().filter(|(_, count)| **count > 0) {
+            *totals.errors.entry(code.clone()).or_default() += count;
         }
     }
 

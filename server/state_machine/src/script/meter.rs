@@ -68,7 +68,7 @@ impl FuelMeter {
         let estimate = command.estimate(txn.view_of(txn.db()), args)?;
         let start = out.mark();
         call.apply(txn, context, out)?;
-        command.fuel_used(estimate, &txn.view_of(txn.db()), args, out.since(start))
+        command.fuel_used(estimate, txn, args, out.since(start))
     }
 
     /// Costs assume data in memory, so a loop must not read the same collection from disk again and again. A read loads the collection the

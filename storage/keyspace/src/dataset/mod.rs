@@ -23,7 +23,7 @@
 //!
 //! | folder | what it holds |
 //! |---|---|
-//! | `view`, `txn`, `object`, `warm` | what commands use: reads, writes, values, prefetching |
+//! | `view`, `txn`, `object`, `warm`, `position_cache` | what commands use: reads, writes, values, prefetching, hashes of recent keys |
 //! | `format` | the records on disk: `position` (order of keys), `record` (keys and elements), `system` (all else) |
 //! | `memory` | keys in memory, in their `databases`; which of them to evict: `evict`, `recent_uses`; the index of `labels` |
 //! | `capacity` | the limits of memory, disk and indexes; whether the data is a cache |
@@ -49,6 +49,7 @@ mod format;
 mod memory;
 mod memory_snapshot;
 mod object;
+mod position_cache;
 mod private;
 mod reset;
 mod sharded;

@@ -39,6 +39,7 @@ use super::format::position::Position;
 use super::format::record::{PhysicalDb, RecordKey, Stored};
 use super::memory::collection::Incarnations;
 use super::object::{Object, is_expired};
+use super::position_cache::PositionCache;
 use super::view::View;
 use super::warm::{Ahead, Taken};
 use super::watch::observers::{Changed, Observers};
@@ -110,7 +111,7 @@ pub struct Txn<'a> {
     incarnations: Incarnations,
     /// How many more expired fields this entry may remove at the leader's request.
     removable_fields: usize,
-    recent: recent::PositionCache,
+    recent: PositionCache,
     /// The collection whose own record is still to be written.
     unwritten: Option<recent::Unwritten>,
     /// The elements of cold keys that the current command needs.
@@ -155,7 +156,7 @@ impl<'a> Txn<'a> {
             copied_bytes: 0,
             incarnations: Incarnations { index, begun: 0 },
             removable_fields: fields::REMOVED_FIELDS,
-            recent: recent::PositionCache::default(),
+            recent: PositionCache::default(),
             unwritten: None,
             focus: Vec::new(),
             cached_part: None,
@@ -329,10 +330,23 @@ impl<'a> Txn<'a> {
         }
     }
 
+    /// False if `key` certainly has no flat value of `bytes` or more. Much cheaper than a [`View`], and counts as no lookup.
+    #[inline]
+    pub fn may_have_flat_bytes(&mut self, key: &[u8], bytes: usize) -> bool {
+        let at = self.position(key);
+        let database = self.dataset.database(self.physical);
+        match database.find(at, key) {
+            Some(entry) => Object::memory(entry, self.expiry_ms).flat_bytes() >= bytes,
+            None => !database.is_complete(at.slot),
+        }
+    }
+
     /// Reads another database at the entry's time.
     pub fn view_of(&self, db: DbIndex) -> View<'_> {
         let max_bytes = self.limits.command_max_bytes;
-        View::new(self.dataset, db, self.expiry_ms).in_entry(self.order(), max_bytes, self.skew_ms)
+        View::new(self.dataset, db, self.expiry_ms)
+            .in_entry(self.order(), max_bytes, self.skew_ms)
+            .with_positions(&self.recent)
     }
 
     /// An entry's reads may decide its writes and replies, so all replicas must see elements in the same order.

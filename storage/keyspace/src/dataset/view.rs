@@ -20,6 +20,7 @@ use super::format::record::{PhysicalDb, Stored};
 use super::memory::collection::LargeValue;
 use super::memory::evict::EvictionPolicy;
 use super::object::{Object, is_expired};
+use super::position_cache::PositionCache;
 use super::warm::Ahead;
 use crate::types::Kind;
 use crate::types::table::TableOrder;
@@ -72,6 +73,8 @@ pub struct View<'a> {
     as_of_fetch: bool,
     /// Whether reading a cold key counts towards loading it into memory.
     promotes: bool,
+    /// The transaction's positions. A script measures a key before its command looks it up.
+    positions: Option<&'a PositionCache>,
 }
 
 /// The uses of keys that a view notes, for another replica.
@@ -134,6 +137,7 @@ impl<'a> View<'a> {
             fetched: &[],
             as_of_fetch: false,
             promotes: true,
+            positions: None,
         }
     }
 
@@ -268,6 +272,12 @@ impl<'a> View<'a> {
     /// Sets the clock skew for [`Self::for_each_value`].
     pub(crate) fn with_skew_ms(mut self, skew_ms: u64) -> Self {
         self.skew_ms = skew_ms;
+        self
+    }
+
+    /// Uses the positions that a transaction has computed.
+    pub(super) fn with_positions(mut self, positions: &'a PositionCache) -> Self {
+        self.positions = Some(positions);
         self
     }
 
@@ -519,7 +529,8 @@ impl<'a> View<'a> {
         elements: bool,
         focus: &[Focus],
     ) -> Result<Option<Object<'a>>> {
-        let at = self.dataset.hasher.position(key);
+        let known = self.positions.and_then(|it| it.last(key));
+        let at = known.unwrap_or_else(|| self.dataset.hasher.position(key));
         let database = self.dataset.database(self.physical);
         let in_memory = database.find(at, key);
         let found = match in_memory {

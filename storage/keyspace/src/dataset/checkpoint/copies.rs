@@ -255,6 +255,10 @@ pub(crate) struct PendingCopies {
 }
 
 impl PendingCopies {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_place.is_empty()
+    }
+
     pub(crate) fn insert(&mut self, copy: PendingCopy) {
         self.memory_bytes += copy.source.memory_bytes;
         self.disk_bytes += copy.disk_bytes;

@@ -1,73 +1,18 @@
-//! Saves repeated work within one entry: hashing the same key, and writing the same collection's record.
-//!
-//! Commands look a key up before they change it, and the commands of a pipeline often share a key.
+//! Writes a collection's record once for all consecutive commands of an entry that change it.
 
 use smallvec::SmallVec;
 
 use super::Txn;
-use crate::cpu_cache::WARM_KEYS;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::PhysicalDb;
 use crate::dataset::memory::collection::ElementRecords;
-use crate::types::{Edit, KeyHasher};
-
-/// Longer keys are not remembered.
-const KEY_MAX_BYTES: usize = 32;
-
-/// Caches the positions of the announced keys, or else of the key that was looked up last.
-#[derive(Default)]
-pub(super) struct PositionCache {
-    known: SmallVec<KnownPosition, WARM_KEYS>,
-    /// The index in `known` of the last lookup.
-    current: usize,
-}
-
-struct KnownPosition {
-    key: SmallVec<u8, KEY_MAX_BYTES>,
-    at: Position,
-}
-
-impl PositionCache {
-    /// Empties the cache.
-    pub(super) fn forget(&mut self) {
-        self.known.clear();
-        self.current = 0;
-    }
-
-    /// Announces a key that will be looked up after the keys announced so far.
-    #[inline]
-    pub(super) fn announce(&mut self, key: &[u8], at: Position) {
-        if key.len() <= KEY_MAX_BYTES && self.known.last().is_none_or(|known| *known.key != *key) {
-            let key = SmallVec::from(key);
-            self.known.push(KnownPosition { key, at });
-        }
-    }
-
-    /// Slot and hash of `key`.
-    #[inline]
-    pub(super) fn position(&mut self, hasher: &KeyHasher, key: &[u8]) -> Position {
-        let ahead = self.known.iter().skip(self.current).take(2);
-        for (further, known) in ahead.enumerate() {
-            if *known.key == *key {
-                self.current += further;
-                return known.at;
-            }
-        }
-        let at = hasher.position(key);
-        // The key was not the next announced one. Announced keys that are still to come stay cached.
-        if self.current + 1 >= self.known.len() {
-            self.forget();
-            self.announce(key, at);
-        }
-        at
-    }
-}
+use crate::types::Edit;
 
 /// A collection that was changed, and whose own record was not written since.
 pub(super) struct Unwritten {
     db: PhysicalDb,
     at: Position,
-    key: SmallVec<u8, KEY_MAX_BYTES>,
+    key: SmallVec<u8, 32>,
     /// The key did not exist before.
     is_new: bool,
 }
@@ -125,9 +70,8 @@ impl Txn<'_> {
         let (dataset, limits) = (&mut *self.dataset, &self.limits);
         let (hasher, work) = (&dataset.hasher, &dataset.work);
         let database = dataset.databases.of_mut(db);
-        let mut lacks_records = false;
+        let (omits, mut needs_records) = (database.omits(at), false);
         let there = database.edit(at, &key, |entry, write_set, dead| {
-            lacks_records = entry.collected().is_some_and(|it| !it.0.has_records());
             let Some((place, object)) = entry.collected_mut() else {
                 return;
             };
@@ -143,8 +87,9 @@ impl Txn<'_> {
             };
             object.write_unwritten(&mut Edit::new(limits, hasher, now_ms, &mut records));
             work.note_size(at.slot, object);
+            needs_records = !(place.has_records() || (omits && object.is_ordinary()));
         });
-        if lacks_records {
+        if needs_records {
             dataset.record_elements(db, at, &key);
         }
         if there.is_some() {

@@ -40,7 +40,8 @@ pub(super) struct Savepoint {
 
 struct SavedDatabase {
     db: PhysicalDb,
-    copies: PendingCopies,
+    /// `None` if there were none, as is usual.
+    copies: Option<Box<PendingCopies>>,
     /// The database before its first flush, with its undo log. A rollback drops all later writes at once, so they need no log.
     flushed: Option<Box<Database>>,
 }
@@ -82,7 +83,7 @@ impl Txn<'_> {
             set.undo.is_on = true;
             savepoint.databases.push(SavedDatabase {
                 db,
-                copies: set.copies.clone(),
+                copies: (!set.copies.is_empty()).then(|| Box::new(set.copies.clone())),
                 flushed: None,
             });
         }
@@ -138,7 +139,7 @@ impl Txn<'_> {
             self.restore_catalog(*catalog);
         }
         for saved in savepoint.databases {
-            self.roll_back_in(saved.db, saved.copies)?;
+            self.roll_back_in(saved.db, *saved.copies.unwrap_or_default())?;
         }
         self.dataset.watches.drop_deferred();
         // The expired keys that were removed are back.

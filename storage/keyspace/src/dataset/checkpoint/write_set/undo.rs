@@ -77,7 +77,9 @@ impl UndoLog {
         self.is_on = false;
         self.bytes.clear();
         self.records.clear();
-        self.large.clear();
+        if !self.large.is_empty() {
+            self.large.clear();
+        }
     }
 
     /// Saves a record that is about to change.
