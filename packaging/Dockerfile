@@ -1,7 +1,7 @@
 # From the top of the repository: docker build -f packaging/Dockerfile -t tinykv .
 # With --build-context server=FOLDER, nothing is compiled. FOLDER is the unpacked archive, or holds a tinykv-server.
-ARG RUST=rust:1.100-slim-bookworm
-ARG BASE=debian:bookworm-slim
+ARG RUST=rust:1.100-slim-trixie
+ARG BASE=debian:trixie-slim
 
 FROM ${RUST} AS compiler
 # hadolint ignore=DL3008

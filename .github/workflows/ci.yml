@@ -16,12 +16,12 @@ permissions:
 jobs:
   # For a release, once a week, and when started by hand, each step of `.ci/run --full` runs beside the gate.
   steps:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-26.04
     timeout-minutes: 5
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
-      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
       - id: list
@@ -36,11 +36,9 @@ jobs:
       fail-fast: false
       matrix:
         step: ${{ fromJSON(needs.steps.outputs.names) }}
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-26.04
     timeout-minutes: 90
     env:
-      # The gate chooses some suites by what has changed since this commit.
-      CI_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
       # The weekly run shows what others' releases have changed.
       VERSIONS: ${{ github.event_name == 'schedule' && 'newest' || 'pinned' }}
     # The suites need root and the packages of Debian 12: Ubuntu's Chromium is a snap, and its Redis changes with each release.
@@ -53,17 +51,17 @@ jobs:
       # The kubelets of the suite kubernetes need the host's cgroup controllers.
       options: --privileged --cgroupns host --init --volume /dev:/dev
     steps:
-      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-          # The gate compares with CI_BASE, and the upgrade suite builds the last release from the history.
+          # The upgrade suite builds the last release from the history.
           fetch-depth: 0
       # Debian's Node.js 18 is older than the client libraries support.
-      - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
         with:
           node-version: 26
       # The suites install Redis 8 and Valkey 9 from conda-forge.
-      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+      - uses: mamba-org/setup-micromamba@f457c30a868e4760d3a6fcea5f25dc655b8edf39 # v3.2.1
         with:
           init-shell: none
       - name: Prepare
@@ -81,13 +79,13 @@ jobs:
 
   # The units, the golden scripts, the simulation and real processes, on the other processor of a release.
   tests-aarch64:
-    runs-on: ubuntu-24.04-arm
+    runs-on: ubuntu-26.04-arm
     timeout-minutes: 90
     container:
       image: rust:1.100-bookworm
       options: --init
     steps:
-      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
@@ -99,12 +97,12 @@ jobs:
   # macOS is for development, so no release waits for it. Tests that need Linux's /proc or /dev/full are left out.
   tests-macos:
     if: github.ref_type != 'tag'
-    runs-on: macos-15
+    runs-on: macos-26
     timeout-minutes: 90
     env:
       PROPTEST_RNG_SEED: 1
     steps:
-      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
       - run: rustup default 1.100
@@ -119,10 +117,10 @@ jobs:
 
   # .cargo/audit.toml lists the accepted advisories, each with its reason.
   advisories:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-26.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
       - run: cargo install cargo-audit --locked

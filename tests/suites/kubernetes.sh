@@ -27,7 +27,6 @@ install_kubernetes() {
 make_images() {
     local container
     install -Ds "$TINYKV_BIN" "$WORK/server/tinykv-server"
-    make_debian
     make_image "$WORK/server"
     container=$("${BUILDAH[@]}" from --pull-never localhost/tinykv)
     quietly "${BUILDAH[@]}" commit "$container" "oci:$WORK/oci:local"

@@ -90,7 +90,10 @@ lint() {
 }
 
 system() {
-    cp -a "$WORK/debian" "$WORK/machine"
+    # It must have the glibc that the server was linked with.
+    local release=bookworm
+    dpkg --compare-versions "$(getconf GNU_LIBC_VERSION | cut -d' ' -f2)" le 2.36 || release=trixie
+    make_debian "$release" "$WORK/machine"
     quietly unshare --mount --pid --fork --root="$WORK/machine" --mount-proc \
         sh -c 'apt-get update && apt-get install -y --no-install-recommends systemd dbus ca-certificates logrotate redis-server'
     isolated "$HERE/boot.sh" "$WORK/machine" "$WORK/packages" || fail "the package or the archive: see above"
@@ -121,10 +124,6 @@ begin_tests
 "$TINYKV_BIN" --help | sed -n 's/^  --\([^ ]*\).*/\1/p' >"$WORK/directives"
 holds '^port$' <"$WORK/directives" || fail "--help lists no directives"
 
-if [[ ${PARTS[*]} =~ system|containers ]]; then
-    together make_packages make_debian
-else
-    together make_packages
-fi
+make_packages
 together "${PARTS[@]}"
 echo "not run: the compilation by packaging/build and by the Dockerfile, and Docker itself"

@@ -1,0 +1,3 @@
+# These are GitHub's own runners, which are newer than actionlint's list.
+self-hosted-runner:
+  labels: [ubuntu-26.04, ubuntu-26.04-arm]
