@@ -8,8 +8,7 @@
 # tinykv-server. They need a machine that does nothing else. Those of modules run only on tinykv-server too: no package of Redis
 # has them all.
 #
-# With SHARDED_NODES, each tinykv-server is a node in the cluster of sharding/restless.py, which has this many nodes.
-# With MEMORY_ONLY=yes, it has that directive.
+# With SHARDED_NODES, each tinykv-server is a node in the cluster of sharding/placed.py, which has this many nodes.
 . "$(dirname "$0")/lib.sh"
 
 NAMES=(fakeredis redis-py redis-rs)

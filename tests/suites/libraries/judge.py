@@ -1,6 +1,5 @@
 """Compares a library's results on both servers: judge.py LIBRARY LOGS [--sample]."""
 
-import os
 import sys
 from collections import Counter
 from collections.abc import Iterator
@@ -15,9 +14,6 @@ MIN_PASSED = {"redis-py": 2400, "fakeredis": 1800, "redis-rs": 550}
 MIN_PASSED_IN_SAMPLE = 520
 # The end of a failed test's output is printed; results.jsonl has all of it.
 DETAIL_CHARS = 800
-# A slot move aborts the transactions that watch its keys, and the tests do not retry them. Few tests meet a move, so more is a bug.
-MAX_ABORTED_BY_MOVES = 2
-WATCH_ERROR = "redis.exceptions.WatchError: Watched variable changed."
 
 Results = dict[str, Result]
 
@@ -44,19 +40,9 @@ def unexcused(library: str, ours: Results, theirs: Results) -> set[str]:
     return {name for name in having("failed", ours) - having("failed", theirs) if not left_out.excuses(ours[name].test)}
 
 
-def aborted_by_moves(failed: set[str], ours: Results, is_sample: bool) -> set[str]:
-    """The failed tests that a slot move can explain: none without sharding, or if there are too many."""
-    # A sample has so few tests of WATCH that the limit could excuse them all.
-    if is_sample or "SHARDED_NODES" not in os.environ:
-        return set()
-    aborted = {name for name in failed if ours[name].detail.rstrip().endswith(WATCH_ERROR)}
-    return aborted if len(aborted) <= MAX_ABORTED_BY_MOVES else set()
-
-
 def problems(library: str, ours: Results, theirs: Results, is_sample: bool) -> Iterator[str]:
     left_out = LeftOut(library)
-    failed = unexcused(library, ours, theirs)
-    for name in sorted(failed - aborted_by_moves(failed, ours, is_sample)):
+    for name in sorted(unexcused(library, ours, theirs)):
         detail = ours[name].detail.strip()[-DETAIL_CHARS:]
         yield f"{name}\n{indent(detail, ' ' * 6)}"
     compared = {name for name, result in ours.items() if not (left_out.isolates(result.test) or is_of_modules(library, result.test))}
@@ -88,8 +74,6 @@ def main() -> int:
     theirs = summarize(Path(logs, "redis-server"))
     for name in sorted(having("skipped", ours) & having("passed", theirs)):
         print(f"not tested: {name}, which skips itself on tinykv-server only")
-    for name in sorted(aborted_by_moves(unexcused(library, ours, theirs), ours, is_sample)):
-        print(f"not tested: {name}, whose transaction was aborted while slots were moving")
     for remark in remarks(library, ours, theirs):
         print(f"  {remark}")
     found = list(problems(library, ours, theirs, is_sample))

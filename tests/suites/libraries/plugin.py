@@ -4,9 +4,6 @@ import gc
 import inspect
 import json
 import os
-import socket
-import time
-from itertools import count
 from pathlib import Path
 
 import pytest
@@ -27,10 +24,6 @@ SERVER_FIXTURES = {
     "r",
     "r_with_keyspace_notifications",
 }
-
-# The tests flush all the time, and each flush aborts the moves of a sharded cluster. So they make way after this many.
-TESTS_PER_MOVE = 100
-finished = count(1)
 
 # Setup, call and teardown of the running test.
 phases: list[pytest.TestReport] = []
@@ -80,12 +73,3 @@ def pytest_runtest_logfinish(nodeid: str) -> None:
     worst = max(phases, key=lambda phase: (phase.failed, phase.skipped))
     save(nodeid, worst.outcome, worst.longreprtext)
     phases.clear()
-    if "SHARDED_NODES" in os.environ and next(finished) % TESTS_PER_MOVE == 0:
-        await_move()
-
-
-def await_move() -> None:
-    with socket.create_connection(("127.0.0.1", JOB["port"])) as link:
-        for state in (b"moving", b"balanced"):
-            while link.sendall(b"INFO raft\r\n") or b"raft_sharding:" + state not in link.recv(1 << 16):
-                time.sleep(0.005)

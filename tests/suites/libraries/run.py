@@ -29,8 +29,6 @@ TIMEOUT_S = 30
 AT_ONCE = 2
 # redis-rs picks a free port long before a cluster binds it, so two tests could pick the same one and share a server.
 IN_OWN_NETWORK = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
-# In a sharded cluster.
-KILL_EVERY_S = 5
 # Of each server log, in the result of a failed test.
 LOG_TAIL_LINES = 20
 
@@ -90,14 +88,7 @@ def answers(port: int) -> bool:
 def new_server(job: Job, port: int) -> Iterator[None]:
     """An empty server, which must still run at the end of the block."""
     command = [str(HERE / "start-server"), "--bind", "127.0.0.1", "--port", str(port)]
-    command += [
-        "--save",
-        "",
-        "--appendfsync",
-        "everysec" if os.environ.get("MEMORY_ONLY") == "yes" else "always",
-        "--enable-debug-command",
-        "yes",
-    ]
+    command += ["--save", "", "--appendfsync", "always", "--enable-debug-command", "yes"]
     with (job.out / "server.log").open("a") as log:
         server = subprocess.Popen(command, stdout=log, stderr=log)
     try:
@@ -120,7 +111,6 @@ def run_pytest(job: Job, protocol: str, port: int, options: list[str], files: li
         "protocol": protocol,
         "out": str(job.out),
         "alone": job.alone,
-        "port": port,
     }
     if job.alone:
         # Most files have no such test, and collecting them takes seconds.
@@ -239,13 +229,11 @@ def main() -> None:
         sys.exit("not in a namespace of its own: use libraries.sh")
     fork_below_reaper()
     # The tests read addresses of other servers from the environment.
-    for name in os.environ.keys() - {"PATH", "TMPDIR", "MEMORY_ONLY", "SHARDED_NODES", "OPERATOR_PYTHON"}:
+    for name in os.environ.keys() - {"PATH", "TMPDIR", "SHARDED_NODES", "OPERATOR_PYTHON"}:
         del os.environ[name]
     os.environ["SERVER_BIN"] = server
-    os.environ["KILL_EVERY"] = "0" if phase == "alone" else str(KILL_EVERY_S)
     if Path(out).name != "tinykv-server":
         os.environ.pop("SHARDED_NODES", None)
-        os.environ.pop("MEMORY_ONLY", None)
     runners = {
         "redis-py": run_redis_py,
         "fakeredis": run_fakeredis,

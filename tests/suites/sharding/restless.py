@@ -3,7 +3,6 @@
 With more than three nodes it is placed. It prints "ready" when it is sharded, and at its end what has happened.
 """
 
-import shlex
 import sys
 import time
 from itertools import cycle
@@ -17,8 +16,7 @@ AWAY_SECONDS = 1
 def main():
     parser = arguments(__doc__)
     parser.add_argument("--spare", type=int, default=1, help="the first nodes have the clients, and are not killed")
-    parser.add_argument("--kill-every", type=float, metavar="SECONDS", help="without it, no node is killed")
-    parser.add_argument("--first", type=shlex.split, metavar="OPTIONS", help="the first node restarts with these when it is sharded")
+    parser.add_argument("--kill-every", type=float, metavar="SECONDS", required=True)
     given = parser.parse_args()
     options = ["--enable-debug-command", "yes", *(["--shard-replicas", 3] if len(given.ports) > 3 else [])]
     with Cluster(given, *options) as cluster:
@@ -26,22 +24,13 @@ def main():
         cluster.shard("ON")
         cluster.wait_for("balanced")
         victims, first = cycle(cluster.nodes[given.spare :]), cluster.nodes[0]
-        if given.first:
-            # Its tests count connections and commands, so the operator keeps away from it.
-            cluster.nodes.remove(first)
-            # With memory-only, a killed node would begin without its keys, and refuse CLIENT TRACKING.
-            first.process.terminate()
-            first.process.wait()
-            first.command += [*given.first, "--cluster-peers", "", "--cluster-port", first.port + 10000, "--dir", given.work / "node-1"]
-            first.start()
         print("ready")
         try:
             with Moves(cluster) as operator:
                 while not operator.done() and first.process.poll() is None:
-                    time.sleep(given.kill_every or 0.1)
-                    if given.kill_every:
-                        with cluster.without(next(victims)):
-                            time.sleep(AWAY_SECONDS)
+                    time.sleep(given.kill_every)
+                    with cluster.without(next(victims)):
+                        time.sleep(AWAY_SECONDS)
             sys.exit("the first node has ended")
         finally:
             print(cluster.story())
