@@ -4,7 +4,6 @@
 #
 #   [JEDIS=CLASS-PATH] tests/suites/cluster-clients.sh [ARGUMENTS OF PYTEST]
 #
-# With MEMORY_ONLY=yes, the nodes have that directive.
 # Neither Debian nor conda-forge has Jedis. JEDIS names its jar and those of its dependencies, as `mvn dependency:build-classpath` prints them.
 . "$(dirname "$0")/lib.sh"
 

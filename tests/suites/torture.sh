@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Nodes are killed, stopped, cut off, delayed and replaced, under a load whose history is checked: `trials torture`. First with proxies
-# between the nodes. Then for half the cycles with memory-only, and with a network namespace for each node, where the kernel drops packets.
+# between the nodes. Then sharded, while slots move. Then for half the cycles with memory-only, and with a network namespace for each node,
+# where the kernel drops packets.
 #
 #   tests/suites/torture.sh [CYCLES [SEED]]
 #
@@ -19,7 +20,8 @@ fi
 
 TORTURE=(torture --seed "${2:-1}" --seconds 3600)
 trials "${TORTURE[@]}" --cycles "$CYCLES" || fail "with proxies, see above"
-
+# The first cycles of this seed have kills.
+trials torture --sharded --seed "${2:-2}" --cycles "$CYCLES" || fail "with sharding, see above"
 trials "${TORTURE[@]}" --cycles $((CYCLES / 2)) --memory-only || fail "with memory-only, see above"
 
 # Any of the checkers may be the first to notice a sabotage.

@@ -1,20 +1,16 @@
-import os
-
 import pytest
 
 from masters import OfRedis, OfTinyKV
 from servers import Servers
 
 OPTIONS = {"placed": "--shard-replicas 2", "unplaced": ""}
-MEMORY_ONLY = os.environ.get("MEMORY_ONLY", "no")
 
 
 @pytest.fixture(scope="session", params=["redis", *OPTIONS])
 def started(request, tmp_path_factory):
     servers = Servers(tmp_path_factory.mktemp(request.param))
-    options = f"--memory-only {MEMORY_ONLY} {OPTIONS.get(request.param)}"
     try:
-        yield OfRedis(servers) if request.param == "redis" else OfTinyKV(servers, options)
+        yield OfRedis(servers) if request.param == "redis" else OfTinyKV(servers, OPTIONS[request.param])
     finally:
         for server in servers.all:
             server.kill()

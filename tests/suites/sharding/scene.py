@@ -63,7 +63,6 @@ def main():
     parser = arguments(__doc__)
     parser.add_argument("--data-mb", type=int, required=True)
     parser.add_argument("--maxmemory-mb", type=int, required=True)
-    parser.add_argument("--clients", choices=["plain", "cluster", "both"], required=True)
     given = parser.parse_args()
     large_mb, patience = given.maxmemory_mb * 5 // 4 + 1, 2 * PATIENCE_SECONDS + given.data_mb
     if given.data_mb <= large_mb:
@@ -74,12 +73,9 @@ def main():
         content = Content(plain, given.data_mb, large_mb)
         print(f"{given.data_mb} MB in {len(content.keys)} keys; one has {large_mb} MB, and maxmemory is {given.maxmemory_mb} MB")
 
-        if given.clients != "cluster":
-            commands = {f"plain-{node.id}": (REDIS_PY, [node.port]) for node in cluster.nodes}
-            there_and_back(cluster, content, commands, lambda: plain, patience)
-            assert plain.msetnx({"one slot": 1, "another": 2}), "commands over several slots work again"
-        if given.clients == "plain":
-            return
+        commands = {f"plain-{node.id}": (REDIS_PY, [node.port]) for node in cluster.nodes}
+        there_and_back(cluster, content, commands, lambda: plain, patience)
+        assert plain.msetnx({"one slot": 1, "another": 2}), "commands over several slots work again"
 
         for node in cluster.nodes:
             node.kill()
