@@ -78,10 +78,6 @@ pub struct Stats {
     pub keys_to_load: AtomicU64,
     /// Objects that the checkpoint thread is about to free.
     pub objects_to_free: AtomicU64,
-    /// Objects that the checkpoint thread has freed.
-    pub objects_freed: AtomicU64,
-    /// Requests that have waited for the hold of a cross-Region transaction.
-    pub hold_waits: AtomicU64,
 }
 
 impl Stats {
@@ -108,8 +104,6 @@ impl Stats {
     pub fn reset(&self) {
         self.counts.reset_commands();
         self.metrics.reset();
-        self.objects_freed.store(0, Ordering::Relaxed);
-        self.hold_waits.store(0, Ordering::Relaxed);
     }
 }
 

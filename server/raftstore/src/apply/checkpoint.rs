@@ -44,7 +44,7 @@ pub(crate) fn run(
             CheckpointJob::Garbage(garbage) => {
                 let objects = garbage.iter().map(Garbage::objects).sum();
                 free(garbage);
-                stats.objects_freed.fetch_add(objects, Ordering::Relaxed);
+                stats.metrics.add("lazyfreed_objects", objects);
                 stats.objects_to_free.fetch_sub(objects, Ordering::Release);
                 continue;
             }

@@ -9,7 +9,6 @@
 //! Safety does not depend on this: an entry refuses what meets a hold. A leader that is wrong about the hold learns from its machine.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::stats::Stats;
@@ -124,7 +123,7 @@ impl Parked {
             self.since_ns = now.monotonic_ns;
         }
         if let (Some(stats), None) = (&self.stats, &proposal.request.commit_step) {
-            stats.hold_waits.fetch_add(1, Ordering::Relaxed);
+            stats.metrics.add("cross_region_waits", 1);
         }
         self.proposals.push(proposal);
     }

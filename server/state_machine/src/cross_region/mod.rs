@@ -67,7 +67,7 @@ impl Machine {
 
     /// Ready when a batch holds no slots here.
     pub async fn until_released(&self, batch: u64) {
-        self.stats.hold_waits.fetch_add(1, Ordering::Relaxed);
+        self.stats.metrics.add("cross_region_waits", 1);
         let is_over =
             |state: &Arc<CommitState>| state.held().is_none_or(|it| it.part.batch != batch);
         // This cannot fail: `self` owns the sender.

@@ -136,7 +136,7 @@ const MEMORY: &[Row] = &[
     fixed("mem_allocator", "mimalloc"),
     number("active_defrag_running", |f| f.stats().defrag.running_percent.load(Relaxed).into()),
     number("lazyfree_pending_objects", |f| f.data().garbage + f.stats().objects_to_free.load(Acquire)),
-    number("lazyfreed_objects", |f| f.stats().objects_freed.load(Relaxed)),
+    counter("lazyfreed_objects"),
     number("keys_in_memory", |f| f.data().resident).metric("keys_in_memory", "Keys that are in memory."),
     number("keys_to_load", |f| f.stats().keys_to_load.load(Relaxed)),
     number("block_cache_size", |f| f.settings.block_cache_size_bytes),
@@ -251,8 +251,7 @@ const STATS: &[Row] = &[
         .metric("cross_region_transactions_total", "Cross-Region transactions that this node has committed as the coordinator."),
     counter("cross_region_batches").metric("cross_region_batches_total", "The batches of those transactions."),
     counter("cross_region_runs").metric("cross_region_runs_total", "Runs of those batches, including repeated ones."),
-    number("cross_region_waits", |f| f.stats().hold_waits.load(Relaxed))
-        .metric("cross_region_waits_total", "Requests that have waited here for a held slot."),
+    counter("cross_region_waits").metric("cross_region_waits_total", "Requests that have waited here for a held slot."),
     group(fields::crossing_keys),
 ];
 
