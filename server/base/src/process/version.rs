@@ -47,3 +47,17 @@ const PREVIOUS_VERSION: &str = "0.13.0";
 pub fn rollback_version(level: Level) -> Option<&'static str> {
     (level <= PREVIOUS).then_some(PREVIOUS_VERSION)
 }
+
+#[cfg(test)]
+mod tests {
+    use storage::level::FIRST;
+
+    use super::*;
+
+    #[test]
+    fn the_version_and_the_modules_wait_for_their_level() {
+        for level in [FIRST, SAFEGUARDS] {
+            assert_eq!((redis_version(level), modules(level)), ("7.4.0", &[][..]));
+        }
+    }
+}
