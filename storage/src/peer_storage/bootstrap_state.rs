@@ -1,4 +1,4 @@
-//! The durable record of the cluster's initial members. `raftstore::membership::bootstrap` explains its purpose.
+//! The durable record of the cluster's initial members. `raftstore::peer::membership::bootstrap` explains its purpose.
 
 use prost::Message;
 

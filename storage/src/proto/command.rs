@@ -651,7 +651,7 @@ pub struct ClockReading {
     #[prost(uint64, tag = "3")]
     pub error_ms: u64,
 }
-/// An initial member that is not yet admitted asks the others what they know of it; they answer. See raftstore::membership::bootstrap.
+/// An initial member that is not yet admitted asks the others what they know of it; they answer. See raftstore::peer::membership::bootstrap.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BootstrapMessage {
     /// wants an answer
@@ -665,7 +665,7 @@ pub struct BootstrapMessage {
     pub is_ordered: bool,
 }
 /// A voter that may have lost its log's tail reports that to its leader, with a number that it chooses. The leader responds with the index
-/// up to which the voter must get the log before it counts again. See raftstore::election::forgetful. `beyond`, from a leader: the voter has
+/// up to which the voter must get the log before it counts again. See raftstore::peer::election::lost_tail. `beyond`, from a leader: the voter has
 /// committed more than the leader's log has.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogGap {
@@ -818,7 +818,7 @@ pub struct RaftMessage {
     #[prost(bool, tag = "57")]
     pub is_on_probation: bool,
 }
-/// See raftstore::election::connectivity.
+/// See raftstore::peer::election::connectivity.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Connectivity {
     /// without the node itself

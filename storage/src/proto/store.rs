@@ -22,7 +22,7 @@ pub struct StoreBirth {
     #[prost(fixed64, tag = "2")]
     pub birth: u64,
 }
-/// In the raft engine: whether this node takes part in Raft, and what it knows of the others. See raftstore::membership::bootstrap.
+/// In the raft engine: whether this node takes part in Raft, and what it knows of the others. See raftstore::peer::membership::bootstrap.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BootstrapState {
     /// it votes and acknowledges
@@ -43,7 +43,7 @@ pub struct BootstrapState {
     #[prost(bytes = "bytes", repeated, tag = "6")]
     pub former_cluster_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// Tells two clusters with the same cluster id apart. See raftstore::membership::identity.
+/// Tells two clusters with the same cluster id apart. See raftstore::peer::membership::identity.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterIdentity {
     /// the time at which it was picked, then random bits; never 0

@@ -1,6 +1,6 @@
 //! The replicas that count for `min-replicas-to-write`: the members other than the leader, and this node's Redis replicas.
 //!
-//! Every node counts for its own clients, from the live members that the leader reports (`raftstore::membership::live_members`). So the count
+//! Every node counts for its own clients, from the live members that the leader reports (`raftstore::peer::membership::live_members`). So the count
 //! survives a change of leader. A process starts at zero, until it hears from a leader.
 //!
 //! | a member | counts |

@@ -46,7 +46,7 @@ pub struct Identity {
 ///
 /// A single node draws its cluster id and hash seed at random. The initial members of a cluster start without having talked to each other,
 /// so they all derive both from the secret and the list of peers. Later they ask each other whether they may take part
-/// (`raftstore::membership::bootstrap`).
+/// (`raftstore::peer::membership::bootstrap`).
 pub fn establish(settings: &Settings, tls: &Tls, engines: &Engines) -> anyhow::Result<Identity> {
     let store = settings.store_id();
     if let Some(ident) = PeerStorage::store_ident(engines)? {
