@@ -271,7 +271,7 @@ fn pipelines() {
 }
 
 const TRANSACTIONS: &[Case] = &[&[
-    Works("SETRANGE s 1000000 x; MULTI; <30|GET s;> EXEC"),
+    Works("SET s <1000001|x>; MULTI; <30|GET s;> EXEC"),
     Fails("MULTI; <1000|GET s;> EXEC", MEMORY),
     Fails("MULTI; INCR n; <1000|GET s;> EXEC", MEMORY),
     Fails("MULTI; <1000|GETEX s;> EXEC", MEMORY),

@@ -16,7 +16,8 @@ fn on_capped_node(work: impl FnOnce(&mut Client)) {
 #[test]
 fn writes_to_many_strings() {
     on_capped_node(|client| {
-        Works("<600|SETRANGE k% 500000 x;>").run(client);
+        // Strings from SETRANGE would have chunks, which are cheap to change.
+        Works("<600|EVAL redis.call('set',KEYS[1],string.rep('x',500001)) 1 k%;>").run(client);
         Works("MULTI; INCR n; <600|PERSIST k%;> EXEC").run(client);
         Works("EVAL redis.call('incr','n')~for~i=0,599~do~redis.call('setnx','k'..i,1)~end 0")
             .run(client);
@@ -309,7 +310,7 @@ fn a_replica_with_little_memory_has_the_same_data() {
     let mut client = cluster.nodes[cluster.leader(None)].client();
     until_limited(&mut client);
     let steps = [
-        Works("<20|SETRANGE k% 400000 x; EXPIRE k% 9999; HSET f% a 1;>"),
+        Works("<20|SET k% <400001|x>; EXPIRE k% 9999; HSET f% a 1;>"),
         Works("RPUSH l a b <20|<5000|x> >; ZADD z <20|% %<5000|x> >; <20|XADD x * f <5000|x>;>"),
         Works("MULTI; <20|COPY l l%; COPY z z%; COPY x x%; RPUSH l %; ZADD z 1 %;> EXEC"),
         Works(
@@ -318,7 +319,7 @@ fn a_replica_with_little_memory_has_the_same_data() {
         Works("MULTI; <100|APPEND k0 x;> EXEC"),
         Fails("MULTI; <20|PERSIST k%;> EXEC", MEMORY),
         Fails("MULTI; <20|EXPIRE k% 8888;> EXEC", MEMORY),
-        Fails("MULTI; <20|SETBIT k% 1 1;> EXEC", MEMORY),
+        Fails("MULTI; <20|SETBIT k% 0 1;> EXEC", MEMORY),
         Fails(
             "EVAL for~i=0,19~do~redis.call('getex','k'..i,'ex',7777)~end 0",
             MEMORY,
