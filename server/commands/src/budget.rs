@@ -198,10 +198,21 @@ pub fn reserve_script(txn: &mut Txn<'_>, source: &[u8]) -> CommandResult {
 /// Reserves the memory for a small change of a flat value of `bytes`. All of it stays in memory until a checkpoint has written it.
 #[inline]
 pub(crate) fn reserve_rewrite(txn: &mut Txn<'_>, key: &[u8], bytes: usize) -> CommandResult {
+    reserve_copies(txn, key, bytes, 1)
+}
+
+/// Like [`reserve_rewrite`], for a change that leaves several copies of the value in memory.
+#[inline]
+pub(crate) fn reserve_copies(
+    txn: &mut Txn<'_>,
+    key: &[u8],
+    bytes: usize,
+    copies: usize,
+) -> CommandResult {
     if bytes < UNCOUNTED_BYTES {
         return Ok(());
     }
-    let counted = bytes.min(txn.limits().string_max_flat_bytes);
+    let counted = copies * bytes.min(txn.limits().string_max_flat_bytes);
     reserve_in(txn, key, counted, counted)
 }
 

@@ -173,7 +173,7 @@ pub(super) fn reserve_edit(
     const TABLE_PARTS: usize = 512;
     let (longest, growth) = (len.max(end), end.saturating_sub(len));
     if longest <= ctx.txn.limits().string_max_flat_bytes && !has_chunks(ctx, key, len)? {
-        budget::reserve_rewrite(ctx.txn, key, len)?;
+        reserve_flat_edit(ctx, key, len, longest)?;
         return budget::reserve(ctx.txn, growth);
     }
     budget::reserve_in(
@@ -182,6 +182,19 @@ pub(super) fn reserve_edit(
         places * CHUNK_BYTES + growth / TABLE_PARTS,
         longest,
     )
+}
+
+/// Reserves the memory for an edit that takes a flat string from `len` to `new_len` bytes.
+#[inline]
+fn reserve_flat_edit(
+    ctx: &mut WriteContext<'_, '_>,
+    key: &[u8],
+    len: usize,
+    new_len: usize,
+) -> CommandResult {
+    // If the string gets chunks, a savepoint or a snapshot may hold the flat value beside them.
+    let gets_chunks = new_len > ctx.txn.limits().string_max_edited_bytes;
+    budget::reserve_copies(ctx.txn, key, len, 1 + usize::from(gets_chunks))
 }
 
 /// Whether edits have given chunks to the string at `key`, which has `len` bytes.

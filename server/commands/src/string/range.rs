@@ -6,7 +6,7 @@ use resp::Writer;
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
-use super::{MAX_STRING_BYTES, clamped_range, has_chunks, reserve_edit, string};
+use super::{MAX_STRING_BYTES, clamped_range, has_chunks, reserve_edit, reserve_flat_edit, string};
 use crate::budget;
 
 /// Converts the inclusive `start` and `end` to a half-open range within `len`. Negative positions count from the end.
@@ -69,7 +69,7 @@ pub(super) fn append(
         return Err(CommandError::STRING_TOO_LONG);
     }
     if len <= ctx.txn.limits().string_max_flat_bytes && !has_chunks(ctx, key, len - value.len())? {
-        budget::reserve_rewrite(ctx.txn, key, len - value.len())?;
+        reserve_flat_edit(ctx, key, len - value.len(), len)?;
     }
     ctx.txn
         .edit_string(key, |string, edit| string.append(value, edit))?;
