@@ -6,29 +6,18 @@
 //! force from that entry on, so at the same log index on every replica. It is stored with the applied index, travels with snapshots and
 //! never falls. A node with `hold-upgrade yes` reports only the level in force: see [`supported`].
 //!
-//! Only the levels of releases come into force, and none lies between 0 and 6. So code that only scripts reach need not test a level up to 6.
+//! Each level belongs to a release. [`PREVIOUS`] is the *floor*: below it, a node replays its log, elects a leader and raises the level, but
+//! serves no client. So the lower levels only say how to execute the logs of older releases, and code that merely proposes need not test them.
 //!
 //! | level | what it allows |
 //! |---|---|
 //! | 0 | what the first release executes, which has no levels |
-//! | 1 | PFDEBUG |
-//! | 2 | transactions, scripts and functions; commands that wait |
-//! | 3 | CLIENT TRACKING: entries name the client whose reads they hold; PUBLISH in scripts; large strings in chunks; elements in the slot of a former key; newer payloads in RESTORE; users |
-//! | 4 | scripts and users know of SLOWLOG, LATENCY, HOTKEYS and related commands; XREAD `+` and HSCAN NOVALUES in scripts; `hll-sparse-max-bytes`; uploads; SORT of sets in scripts; SETBIT that changes nothing; REPLICAOF; no writes in a script after OBJECT IDLETIME and similar commands |
-//! | 5 | entries iterate over large sets and hashes, and draw from sorted sets, alike on all replicas |
-//! | 6 | a request may state when its deliveries of stream entries began |
-//! | 7 | blocked clients are served between the commands of a pipeline; an entry states how much work its scripts may do, and commands count; the second edition of Lua, with the global `server`; a transaction names its killed scripts; BITCOUNT and BITPOS in scripts check the range of a missing key; transactions pin watched keys; CLIENT PAUSE; PUBLISH in transactions |
-//! | 8 | settings of the cluster; a failed write of a Redis primary stops its link; RAFT.SWITCH; safeguards in scripts and rules of users |
-//! | 9 | the commands, options and replies of Redis 8 and Valkey 9; JSON documents and Bloom filters |
-//! | 10 | HSCAN, SSCAN and ZSCAN give a script the same cursor on all replicas |
-//! | 11 | sharding |
-//! | 12 | Regions that only some nodes have |
-//! | 13 | REPLICAOF of a Redis Cluster; RAFT.RECOVER for one Region |
-//! | 14 | members of the Root that do not vote |
+//! | 6 | transactions, scripts and functions; commands that wait; CLIENT TRACKING; users; REPLICAOF; large strings in chunks, and uploads; newer payloads in RESTORE; one order of large collections on all replicas |
+//! | 14 | the commands, options and replies of Redis 8 and Valkey 9; JSON documents and Bloom filters; a limit on the work of scripts; pins of watched keys; CLIENT PAUSE; settings of the cluster; a failed write of a Redis primary stops its link; sharding and placement |
 //! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands; payloads of future RDB versions; hosts for clients; shorter waits for frozen members; `maxdisk`; transactions across Regions; search |
 //! | 16 | reads without leases; CONFIG SET on one node overrides the others; checks and purges bounded in bytes; victims that must still have an expiry; scripts that leave their slot are undone; packed elements in change sets; `memory-only`; sizes in the records of collections; consumer groups, searches in lists, long trims and intersections on parts; long strings apart from their keys; synonyms, dictionaries, suggestions and settings of search, and more options of indexes |
 //! | 17 | a budget for DUMP; limits on the catalog, and entries with only the changed users; timestamps by the wall clock; a primary's write that fails in part stops its link; corrected RESTORE, XREAD `+`, XSETID, trims with DELREF, geospatial searches and ARLASTITEMS; snapshots from memory; a Reset that keeps functions and search indexes; `memory-only` with sharding; a connection for heartbeats; followers that limit their window; messages only to nodes with subscribers; writes that carry the version of the users; the commands, options, JSON paths and compact hashes of Redis 8.10 |
-//! | 18 | scripts and transactions that reach a limit are undone; corrected XREADGROUP with CLAIM and JSON paths with `~`; RAFT.SWITCH BACK; replicas that notice a replaced primary; the location of backups as a setting, and no evictions after the setting `noeviction` |
+//! | 18 | scripts and transactions that reach a limit are undone; corrected XREADGROUP with CLAIM and JSON paths with `~`; RAFT.SWITCH BACK; replicas that notice a replaced primary; the location of backups as a setting, and no evictions after the setting `noeviction`; typed calls between nodes |
 
 use std::fmt;
 
@@ -42,129 +31,56 @@ pub const FIRST: Level = Level(0);
 /// The greatest level that this version executes.
 pub const NEWEST: Level = Level(18);
 
-/// The level of the previous release. Up to this level, that release must be able to open everything that this version writes.
+/// The level of the previous release, and the floor. Up to this level, that release must be able to open everything that this version writes.
 pub const PREVIOUS: Level = Level(17);
 
 /// The greatest level that a node accepts, if its version executes `newest`.
 ///
-/// A node that holds the upgrade accepts no level above the one in force. A new cluster begins at [`FIRST`], where it lacks even
-/// transactions, so it may rise to [`PREVIOUS`].
+/// A node that holds the upgrade accepts no level above the floor and the one in force.
 pub fn supported(newest: Level, in_force: Level, holds_upgrade: bool) -> Level {
-    match (holds_upgrade, in_force) {
-        (false, _) => newest,
-        (true, FIRST) => newest.min(PREVIOUS),
-        (true, _) => newest.min(in_force),
+    match holds_upgrade {
+        true => newest.min(in_force.max(PREVIOUS)),
+        false => newest,
     }
 }
 
-/// From here on entries hold transactions, and checkpoints hold the state that decides them.
-pub const TRANSACTIONS: Level = Level(2);
+/// From here on entries hold transactions, scripts and commands that wait, and checkpoints hold the state that decides them.
+pub const TRANSACTIONS: Level = Level(6);
 
-/// From here on entries run scripts, and checkpoints hold them.
-pub const SCRIPTS: Level = Level(2);
+/// From here on scripts and rules of users know the commands for users, tracking, statistics, replication and backups.
+pub const ADMIN_COMMANDS: Level = Level(6);
 
-/// From here on entries hold commands that wait until they find something.
-pub const WAITS: Level = Level(2);
-
-/// From here on leaders keep [`crate::proto::command::Request::client`] in the log. Execution is not affected.
-pub const CLIENTS: Level = Level(3);
-
-/// From here on scripts may publish messages.
-pub const PUBLISHING_SCRIPTS: Level = Level(3);
-
-/// From here on a large collection that is renamed leaves its elements in the slot of its former key.
-pub const ELEMENTS_IN_OTHER_SLOTS: Level = Level(3);
-
-/// From here on large strings are kept in chunks.
-pub const CHUNKED_STRINGS: Level = Level(3);
+/// From here on large strings are kept in chunks, a renamed collection leaves its elements in the slot of its former key, and entries
+/// visit elements in an order that does not depend on how they came into memory.
+pub const LARGE_VALUES: Level = Level(6);
 
 /// From here on RESTORE and FUNCTION RESTORE read payloads of RDB versions 13 and 14, and of Valkey 9.
-pub const NEWER_PAYLOADS: Level = Level(3);
+pub const NEWER_PAYLOADS: Level = Level(6);
 
-/// From here on entries replace the users, checkpoints hold them, and scripts have their user's permissions.
-pub const USERS: Level = Level(3);
-
-/// From here on scripts and rules of users know of SLOWLOG, LATENCY, HOTKEYS, MODULE, PFSELFTEST and all of MEMORY.
-pub const STATISTICS: Level = Level(4);
-
-/// From here on scripts may use XREAD with `+`, and HSCAN with NOVALUES.
-pub const READS_OF_7_4: Level = Level(4);
-
-/// From here on HyperLogLogs follow `hll-sparse-max-bytes`.
-pub const SPARSE_LIMIT: Level = Level(4);
-
-/// From here on a large string may enter the log in parts, and checkpoints hold unfinished ones.
-pub const UPLOADS: Level = Level(4);
-
-/// From here on SORT in a script orders a set even if it is asked not to sort.
-pub const SORT_IN_SCRIPTS: Level = Level(4);
-
-/// From here on a SETBIT that changes no bit is no change for WATCH.
-pub const QUIET_SETBIT: Level = Level(4);
-
-/// From here on the Region may copy a Redis server, and scripts and users know of the commands for replication and backups.
-pub const REPLICATION: Level = Level(4);
-
-/// From here on a script may not write after it has read a figure that differs between replicas.
-pub const NO_LOCAL_FIGURES: Level = Level(4);
-
-/// From here on entries visit the elements of a large collection in an order that does not depend on how it came into memory.
-pub const COMMON_ORDER: Level = Level(5);
-
-/// From here on requests may have [`crate::proto::command::Request::began_ms`].
-pub const EARLY_DELIVERIES: Level = Level(6);
+/// From here on a SETBIT that changes no bit is no change for WATCH, and HyperLogLogs follow `hll-sparse-max-bytes`.
+pub const EXACT_BITS: Level = Level(6);
 
 /// From here on a transaction that recent changes cannot decide pins its watched keys, and checkpoints hold the pins.
-pub const PINS: Level = Level(7);
+pub const PINS: Level = Level(14);
 
-/// From here on an entry states how much work its scripts may do, and the work of their commands counts. Scripts run in the second edition
-/// of Lua, and transactions may have [`crate::proto::command::Transaction::killed`].
-pub const SCRIPT_WORK: Level = Level(7);
+/// From here on an entry states how much work its scripts may do, and the work of their commands counts.
+pub const SCRIPT_WORK: Level = Level(14);
 
 /// From here on the blocked clients that follow a request in an entry are served between its commands.
-pub const TAKES_BETWEEN_COMMANDS: Level = Level(7);
+pub const TAKES_BETWEEN_COMMANDS: Level = Level(14);
 
-/// From here on entries begin and end pauses, and checkpoints hold them.
-pub const PAUSES: Level = Level(7);
+/// From here on a write of a Redis primary that fails stops the link.
+pub const EXACT_LINK: Level = Level(14);
 
-/// From here on a transaction may hold messages for subscribers.
-pub const PUBLISHING_TRANSACTIONS: Level = Level(7);
+/// From here on a script's write fails if its request lacks replicas.
+pub const SAFEGUARDS: Level = Level(14);
 
-/// From here on BITCOUNT and BITPOS refuse a wrong range of a missing key in scripts too.
-pub const CHECKED_BIT_RANGES: Level = Level(7);
-
-/// From here on entries change the settings of the cluster, and checkpoints hold them.
-pub const SETTINGS: Level = Level(8);
-
-/// From here on a write of a Redis primary that fails stops the link, and RAFT.SWITCH exists.
-pub const EXACT_LINK: Level = Level(8);
-
-/// From here on a request may lack replicas or have fewer databases, and rules of users may name databases and the commands of Valkey 9.
-pub const SAFEGUARDS: Level = Level(8);
-
-/// From here on the commands, options and replies that Redis 8 and Valkey 9 have added to the older types exist.
-pub const REDIS_8: Level = Level(9);
-
-/// From here on keys may hold JSON documents and Bloom filters.
-pub const MODULES: Level = Level(9);
-
-/// From here on the cursors that a script gets of a large collection do not depend on the segments of its table.
-pub const COMMON_CURSORS: Level = Level(10);
+/// From here on the commands, options and replies of Redis 8 and Valkey 9 exist, with JSON documents and Bloom filters. The cursors that a
+/// script gets of a large collection do not depend on the segments of its table.
+pub const REDIS_8: Level = Level(14);
 
 /// From here on the slots may be spread over several Regions.
-pub const SHARDING: Level = Level(11);
-
-/// From here on a Region may be placed, so that only some nodes have a replica of it.
-pub const PLACEMENT: Level = Level(12);
-
-/// From here on a sharded cluster may copy a Redis Cluster.
-pub const CLUSTER_COPIES: Level = Level(13);
-
-/// From here on a placed Region may be replaced by a recovered Region.
-pub const REGION_RECOVERY: Level = Level(13);
-
-/// From here on a voter of the Root may become an observer.
-pub const OBSERVERS: Level = Level(14);
+pub const SHARDING: Level = Level(14);
 
 /// From here on a command is refused if its memory or work would exceed the limits for one command.
 pub const BOUNDED_COMMANDS: Level = Level(15);
@@ -178,27 +94,8 @@ pub const UNKNOWN_DENIALS: Level = Level(15);
 /// From here on RESTORE and FUNCTION RESTORE read payloads of newer RDB versions, if their type is known.
 pub const FUTURE_PAYLOADS: Level = Level(15);
 
-/// From here on the address of a node may have another host, and a host name, for clients.
-pub const ANNOUNCED_HOSTS: Level = Level(15);
-
-/// From here on no member trusts its users for more than half a second, and each notices a silence of a second on its links. So the others
-/// wait less for one that is frozen. Execution is not affected.
-pub const SHORT_WAITS: Level = Level(15);
-
-/// From here on `maxdisk` may be a setting of the cluster, and a request may say that the data exceeds it.
-pub const MAXDISK: Level = Level(15);
-
-/// From here on every leader answers a follower's question for a read index. Execution is not affected.
-pub const FOLLOWER_READS: Level = Level(15);
-
-/// From here on entries hold the steps that commit a cross-Region transaction, and checkpoints hold their state.
-pub const CROSS_REGION: Level = Level(15);
-
 /// From here on a database may have search indexes.
 pub const SEARCH: Level = Level(15);
-
-/// From here on `read-leases` may be a setting of the cluster.
-pub const READS_WITHOUT_LEASES: Level = Level(16);
 
 /// From here on a script that leaves its slot in a sharded cluster is undone.
 pub const UNDONE_SCRIPTS: Level = Level(16);
@@ -211,12 +108,6 @@ pub const BOUNDED_UPKEEP: Level = Level(16);
 
 /// From here on an eviction under a volatile policy spares a key that has lost its expiry since it was chosen.
 pub const VOLATILE_VICTIMS: Level = Level(16);
-
-/// From here on the settings of the cluster may hold overrides, and one with `noeviction` makes evictions void.
-pub const OVERRIDES: Level = Level(16);
-
-/// From here on a cluster may keep its keys only in memory: logs may hold stubs, and an entry may reset the Region.
-pub const MEMORY_ONLY: Level = Level(16);
 
 /// From here on the records of collections hold their sizes, and those of consumer groups their counts. More commands work on parts of
 /// cold collections, so scripts are refused fewer. Checkpoints write long strings apart from their keys' records.
@@ -233,9 +124,6 @@ pub const CHECKED_BLOOM_ITEMS: Level = Level(16);
 
 /// From here on the cluster's settings may have `import-mode`, and a request may come from an import source.
 pub const IMPORT_MODE: Level = Level(16);
-
-/// From here on the cluster's policy may evict the least recently modified keys.
-pub const LRM_POLICIES: Level = Level(16);
 
 /// From here on serializing a value in an entry is charged to the memory budget of its command, whatever the type.
 pub const BUDGETED_DUMPS: Level = Level(17);
@@ -261,9 +149,6 @@ pub const EXACT_STREAMS: Level = Level(17);
 /// From here on geospatial searches find places on the antimeridian, and at the highest latitude.
 pub const ANTIMERIDIAN: Level = Level(17);
 
-/// From here on every cluster has an identity, also if an earlier release has bootstrapped it.
-pub const CLUSTER_IDENTITY: Level = Level(17);
-
 /// From here on a request may carry `rename-command` for its scripts.
 pub const RENAMES_IN_SCRIPTS: Level = Level(17);
 
@@ -271,28 +156,12 @@ pub const RENAMES_IN_SCRIPTS: Level = Level(17);
 /// for a user who may read all its keys.
 pub const EXACT_PERMISSIONS: Level = Level(17);
 
-/// From here on, with `memory-only`, leaders send snapshots from memory, and no longer store entries on disk for a silent member. Execution
-/// is not affected.
-pub const MEMORY_SNAPSHOTS: Level = Level(17);
-
 /// From here on a Reset carries the functions and search definitions, and witnesses execute the commands that change them.
 pub const KEPT_DEFINITIONS: Level = Level(17);
 
 /// From here on a sharded cluster may use `memory-only`. Witnesses execute shard commands, commit steps and pauses, whose effects no longer
 /// depend on keys.
 pub const SHARDED_MEMORY_ONLY: Level = Level(17);
-
-/// From here on a leader sends LFU counters to its followers. Execution is not affected.
-pub const SHARED_FREQUENCIES: Level = Level(17);
-
-/// From here on heartbeats and votes have their own connection, and leaders respect the window of a follower. Execution is not affected.
-pub const FLOW_CONTROL: Level = Level(17);
-
-/// From here on a node without subscribers gets no messages, and announces its first subscriber. Execution is not affected.
-pub const ANNOUNCED_SUBSCRIBERS: Level = Level(17);
-
-/// From here on a leader checks the version of the users with which a forwarded write was allowed. Execution is not affected.
-pub const CHECKED_USERS: Level = Level(17);
 
 /// From here on entries hold the commands, options and JSON paths of Redis 8.10, and RESTORE reads its compact hashes.
 pub const REDIS_8_10: Level = Level(17);
@@ -314,6 +183,9 @@ pub const UNAMBIGUOUS_TILDE: Level = Level(18);
 
 /// From here on the settings of the cluster may say where backups go, and the setting `noeviction` makes later evictions void.
 pub const ALL_SETTINGS: Level = Level(18);
+
+/// From here on nodes send each other only typed calls. Execution is not affected.
+pub const TYPED_CALLS: Level = Level(18);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use keyspace::dataset::{Object, Txn, View};
 use keyspace::skew::ClockSkew;
 use keyspace::types::table::Cursors;
-use storage::level::{COMMON_CURSORS, Level, WALL_CLOCK_TIMES};
+use storage::level::{Level, REDIS_8, WALL_CLOCK_TIMES};
 use storage::random;
 
 use crate::effects::Effects;
@@ -56,7 +56,7 @@ impl<'a> ReadContext<'a> {
 
     /// The cursors of HSCAN, SSCAN and ZSCAN.
     pub fn cursors(&self) -> Cursors {
-        match self.may_answer_as(COMMON_CURSORS) {
+        match self.may_answer_as(REDIS_8) {
             true => Cursors::Common,
             false => Cursors::BySegment,
         }

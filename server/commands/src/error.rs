@@ -172,8 +172,6 @@ texts! {
     NOT_SORTABLE = "ERR One or more scores can't be converted into double";
     /// EVALSHA of a script that was never run or loaded, or has been evicted.
     NO_SCRIPT = "NOSCRIPT No matching script. Please use EVAL.";
-    /// A command after a MULTI that was refused.
-    MULTI_REFUSED = "ERR MULTI was refused: nothing is executed until EXEC, DISCARD or RESET";
     /// EXEC after a queued command was refused.
     EXEC_ABORTED = "EXECABORT Transaction discarded because of previous errors.";
     /// Source and destination are the same.

@@ -8,7 +8,6 @@ use super::context::ReadContext;
 use super::error::{CommandError, CommandResult};
 use super::glob;
 use super::number::parse_wrapping_u64;
-use super::traits::NewerForm;
 
 /// The number of elements that one call visits without COUNT.
 const DEFAULT_COUNT: i64 = 10;
@@ -41,16 +40,6 @@ pub enum Over {
     /// The members of a sorted set.
     Scored,
 }
-
-/// ZSCAN with NOSCORES.
-pub(super) const NO_SCORES: NewerForm = NewerForm {
-    level: REDIS_8,
-    least_args: 4,
-    is_used: |args| {
-        let mut options = Args::after(args, 2);
-        Options::parse(&mut options, &["NOSCORES"]).is_ok_and(|options| options.names_only)
-    },
-};
 
 /// The COUNT among the options of SCAN.
 pub(super) fn key_count(args: &mut Args<'_>) -> CommandResult<usize> {

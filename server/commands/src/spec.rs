@@ -246,7 +246,7 @@ impl<H: Copy> Command<H> {
             None => Flags::NONE,
         };
         let level = match group {
-            Group::Json | Group::Bloom => level::MODULES,
+            Group::Json | Group::Bloom => level::REDIS_8,
             Group::Search => level::SEARCH,
             Group::Suggestions => level::SEARCH_PAGES,
             Group::Paged(kind) => kind.level(),

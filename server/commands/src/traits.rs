@@ -3,7 +3,7 @@
 
 use keyspace::dataset::{KeyNeed, Taken};
 use keyspace::types::{Kind, Limits};
-use storage::level::{Level, WAITS};
+use storage::level::Level;
 
 use super::cost::Cost;
 use super::needs::{KeyNeeds, NeedsFn};
@@ -46,20 +46,6 @@ pub enum UnixTime {
 impl UnixTime {
     /// The options of SET and related commands.
     pub const AT: &[(&str, i64, &str)] = &[("EXAT", 1_000, "PXAT"), ("PXAT", 1, "PXAT")];
-}
-
-/// Forms of a command that are newer than the command, such as SET with IFEQ.
-///
-/// A client's request in such a form waits for the level, as a new command does. Scripts are not checked beforehand. So the handler must
-/// also check the level, and keep its old behaviour below it.
-#[derive(Clone, Copy, Debug)]
-pub struct NewerForm {
-    /// The level that introduced the forms.
-    pub level: Level,
-    /// The number of arguments of the shortest form, the name included. Shorter requests skip `is_used`.
-    pub least_args: usize,
-    /// Whether these arguments, the name first, may be such a form. It must return true for every request that the level makes valid.
-    pub is_used: fn(&[&[u8]]) -> bool,
 }
 
 /// How the array reply of a write shows that one of its items was not written. Replication from Redis stops at such a write.
@@ -161,8 +147,6 @@ pub struct Traits {
     pub serializes: bool,
     /// How its reply shows that a part of it has failed.
     pub item_failure: ItemFailure,
-    /// Its forms that need a higher level than its row, the highest level first.
-    pub newer_forms: &'static [NewerForm],
 }
 
 impl Traits {
@@ -206,7 +190,6 @@ impl Traits {
         is_local: false,
         serializes: false,
         item_failure: ItemFailure::Error,
-        newer_forms: &[],
     };
 }
 
@@ -233,17 +216,6 @@ impl<H: Copy> Command<H> {
     /// See [`Traits::item_failure`].
     pub const fn item_failure(mut self, failure: ItemFailure) -> Self {
         self.traits.item_failure = failure;
-        self
-    }
-
-    /// Like [`Self::newer_forms`], if they all need the same level.
-    pub const fn newer_form(self, form: &'static NewerForm) -> Self {
-        self.newer_forms(std::slice::from_ref(form))
-    }
-
-    /// See [`Traits::newer_forms`].
-    pub const fn newer_forms(mut self, forms: &'static [NewerForm]) -> Self {
-        self.traits.newer_forms = forms;
         self
     }
 
@@ -539,15 +511,8 @@ impl DataCommand {
     /// The level that must be in force.
     #[inline]
     pub fn needs_level(&self, args: &[&[u8]]) -> Level {
-        let is_used = |form: &&NewerForm| args.len() >= form.least_args && (form.is_used)(args);
-        if let Some(form) = self.traits.newer_forms.iter().find(is_used) {
-            return form.level;
-        }
         if let Some(payload) = self.traits.payload.and_then(|at| args.get(at)) {
             return self.spec.level.max(keyspace::rdb::level_of(payload));
-        }
-        if self.traits.waits.is_some() && self.timeout_ms(args).is_some() {
-            return self.spec.level.max(WAITS);
         }
         self.spec.level
     }

@@ -8,7 +8,7 @@ use keyspace::dataset::{Object, SourceKey, SpeculativeEffect, TargetKey, Txn, Vi
 use keyspace::types::Limits;
 use resp::Protocol;
 use smallvec::SmallVec;
-use storage::level::EARLY_DELIVERIES;
+use storage::level::TRANSACTIONS;
 
 use super::args::Args;
 use super::error::CommandResult;
@@ -154,7 +154,7 @@ impl DataCommand {
     pub fn is_long_write(&self, view: &View<'_>, args: &[&[u8]]) -> bool {
         let work = self.traits.work.map(|work| self.work_on(work, view, args));
         work.is_some_and(|work| view.dataset().work().is_long(work))
-            && (!self.traits.delivers || view.dataset().level() >= EARLY_DELIVERIES)
+            && (!self.traits.delivers || view.dataset().level() >= TRANSACTIONS)
             && self.target(args).is_some()
             && self.stays_within_keys(args)
     }

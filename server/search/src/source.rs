@@ -122,8 +122,8 @@ pub trait Source {
         None
     }
 
-    /// Whether the cluster may have nodes of level 15. They merge only whole rows, and load values by their own rules.
-    fn has_old_nodes(&self) -> bool {
+    /// Whether a script in a log of level 15 searches. It sorts texts by other rules.
+    fn has_old_order(&self) -> bool {
         false
     }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use search::{Found, Part, Request, Stage, Statistics, Summary, Verb};
 
 use crate::random::{Random, definition};
-use crate::store::{Doc, Item, Store, arguments, blob, command, slices, table, with_parameter};
+use crate::store::{Store, arguments, blob, command, slices, with_parameter};
 
 /// The same documents in one index, and in several.
 struct Twins {
@@ -183,43 +183,4 @@ fn partial_results_round_trip_and_truncated_ones_are_refused() {
     let bytes = Bytes::from(part.clone().encode());
     assert_eq!(Part::decode(bytes.slice(..bytes.len() - 1)), None);
     assert_eq!(Part::decode(bytes), Some(part));
-}
-
-#[test]
-fn whole_rows_merge_with_shares_of_groups() {
-    let mut twins = Twins::new(&mut Random::new(3), false);
-    twins.shards[0].keys.has_old_nodes = true;
-    let steps =
-        "LOAD 1 @tag GROUPBY 1 @tag REDUCE COUNT 0 REDUCE AVG 1 @n REDUCE FIRST_VALUE 1 @__key";
-    assert!(twins.compare(Verb::Aggregate, &command("*", steps)));
-}
-
-#[test]
-fn an_old_node_gets_whole_rows_with_the_values_that_it_would_load() {
-    for (definition, doc, load, expected) in [
-        (
-            "SCHEMA x TAG SORTABLE",
-            Doc::hash(&[("x", "Oak")]),
-            "",
-            "x='Oak'",
-        ),
-        (
-            "ON JSON SCHEMA $.x AS n NUMERIC",
-            Doc(vec![("$.x", Item::Number(5.0))]),
-            "LOAD 3 $.x AS x",
-            "x='5'",
-        ),
-    ] {
-        let mut store = Store::new(definition);
-        store.put("k", doc);
-        store.keys.has_old_nodes = true;
-        let steps = command("*", &format!("{load} GROUPBY 1 @x"));
-        let command = [Stage::Part(None).arguments(), steps].concat();
-        let part = store.part(Verb::Aggregate, &command).unwrap();
-        assert_eq!(Vec::from_iter(part.keys()), [b"k"]);
-        assert_eq!(
-            table(&store.run(Verb::Aggregate, &command).unwrap()),
-            expected
-        );
-    }
 }

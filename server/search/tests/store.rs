@@ -99,7 +99,6 @@ pub(crate) struct Keys {
     /// The work that searches have reported. No clock is read.
     pub(crate) spent_ns: u64,
     pub(crate) reads: usize,
-    pub(crate) has_old_nodes: bool,
 }
 
 impl Source for Keys {
@@ -119,10 +118,6 @@ impl Source for Keys {
             true => Err(Error::Interrupted),
             false => Ok(()),
         }
-    }
-
-    fn has_old_nodes(&self) -> bool {
-        self.has_old_nodes
     }
 
     fn max_bytes(&self) -> usize {
@@ -148,7 +143,6 @@ impl Store {
                 max_ns: u64::MAX,
                 spent_ns: 0,
                 reads: 0,
-                has_old_nodes: false,
             },
         }
     }

@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use node::health::report::{self, Topic};
+use node::health::report::{self};
 use node::region::failure::to_forward_error;
-use node::rpc::marks::{
-    GET_REPORT, GET_SETTINGS, GIVE_UP, REPORT_USES, RUNNING_SCRIPT, SYNC_USERS,
-};
-use node::rpc::remote::RegionCall;
+use node::rpc::marks;
+use node::rpc::remote::{NodeCall, RegionCall};
 use node::services::{Shared, clients, feeds, pubsub, remote_snapshots, settings, users};
-use state_machine::{QuestionKind, RequestKind};
+use state_machine::RequestKind;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::Request;
+use storage::proto::remote::NodeQuery;
 use transport::{ForwardError, ForwardReply, ForwardResult, LinkRoom};
 
 /// Whatever has failed with a question about a Region, the other node looks for the leader and asks again.
@@ -19,7 +18,7 @@ const ASK_AGAIN: ForwardError = ForwardError::NotLeader { leader: None };
 
 /// Dispatches a request without blocking. `reply` is called when the request is done, or at once with a refusal.
 pub fn run(shared: &Arc<Shared>, request: Request, room: LinkRoom, reply: ForwardReply) {
-    let regions = &shared.regions;
+    let (regions, (request, reply)) = (&shared.regions, marks::accept(request, reply));
     match RequestKind::of(&request) {
         RequestKind::Commands
         | RequestKind::Transaction(_)
@@ -33,45 +32,15 @@ pub fn run(shared: &Arc<Shared>, request: Request, room: LinkRoom, reply: Forwar
         | RequestKind::Pause(_)
         | RequestKind::Membership(_)
         | RequestKind::Shard(_)
-        | RequestKind::CommitStep(_) => {
+        | RequestKind::CommitStep(_)
+        | RequestKind::Cut => {
             regions.serve_admin(request, reply);
         }
         RequestKind::Removal => {
             let reason = "only the leader may expire or evict keys".to_owned();
             reply(Err(ForwardError::Refused { reason }));
         }
-        RequestKind::Question(question) => match question {
-            QuestionKind::PubSub => pubsub::arrived(shared, request, reply),
-            QuestionKind::Clients => clients::arrived(shared, request, reply),
-            QuestionKind::Cut => regions.serve_admin(request, reply),
-            QuestionKind::GivesUp => match regions.named_by(&request) {
-                Some(region) => region.dismiss(*request.origin.unwrap_or_default(), reply),
-                None => reply(Ok(GIVE_UP.respond(()))),
-            },
-            QuestionKind::Users(message) => {
-                let (message, region) = (message.clone(), RegionId(request.region));
-                spawn(shared, reply, |shared| async move {
-                    let answer = users::answer(&shared, &message, region).await;
-                    Ok(SYNC_USERS.respond(answer.map_err(to_forward_error)?))
-                });
-            }
-            QuestionKind::Settings => spawn(shared, reply, |shared| async move {
-                Ok(GET_SETTINGS.respond(settings::answer(&shared, &request).await))
-            }),
-            QuestionKind::Report => spawn(shared, reply, |shared| async move {
-                Ok(GET_REPORT.respond(report::own(Topic::of(&request), &shared).await))
-            }),
-            QuestionKind::Uses => match regions.named_by(&request) {
-                Some(region) => spawn(shared, reply, |_| async move {
-                    Ok(REPORT_USES.respond(region.count_uses(request).await))
-                }),
-                None => reply(Ok(Default::default())),
-            },
-            QuestionKind::Script => spawn(shared, reply, |shared| async move {
-                Ok(RUNNING_SCRIPT.respond(shared.regions.serve_script_question(&request)))
-            }),
-            QuestionKind::Region => about_region(shared, request, reply),
-        },
+        RequestKind::Call => answer_call(shared, request, reply),
     }
 }
 
@@ -84,7 +53,7 @@ where
     background.spawn(async move { reply(answer.await) });
 }
 
-fn about_region(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
+fn answer_call(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
     let from = StoreId(request.origin.unwrap_or_default().store_id);
     let region = RegionId(request.region);
     let call = RegionCall::decode(request.commands);
@@ -94,11 +63,60 @@ fn about_region(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
         return reply(Ok(method.respond(answer)));
     }
     match call {
+        Some(RegionCall::NodeQuery(NodeQuery { topic: Some(topic) })) => {
+            answer_node_call(shared, region, topic.into(), reply);
+        }
         Some(call) => spawn(shared, reply, |shared| answer(shared, from, region, call)),
         None => {
             let reason = "this node does not support the request: update it".to_owned();
             reply(Err(ForwardError::Refused { reason }));
         }
+    }
+}
+
+/// Calls that must keep their order begin on this thread.
+fn answer_node_call(shared: &Arc<Shared>, id: RegionId, call: NodeCall, reply: ForwardReply) {
+    match call {
+        NodeCall::PubSub(batch, method) => pubsub::arrived(shared, id, batch, method, reply),
+        NodeCall::ChannelNames(query, method) => spawn(shared, reply, |shared| async move {
+            Ok(method.respond(pubsub::own_names(&shared, &query)))
+        }),
+        NodeCall::Clients(query, method) => {
+            let result = clients::arrived(shared, &query);
+            spawn(shared, reply, |_| async move {
+                Ok(method.respond(result.await?))
+            });
+        }
+        NodeCall::ClientList(query, method) => spawn(shared, reply, |shared| async move {
+            Ok(method.respond(clients::own_list(&shared, &query)?))
+        }),
+        NodeCall::GiveUp(origin, method) => {
+            let region = shared.regions.get(id);
+            // It runs after the requests that have already arrived, which enter the queue on the same thread.
+            spawn(shared, reply, |_| async move {
+                if let Some(region) = region {
+                    region.dismiss(origin).await?;
+                }
+                Ok(method.respond(()))
+            });
+        }
+        NodeCall::Users(message, method) => spawn(shared, reply, |shared| async move {
+            let answer = users::answer(&shared, &message, id).await;
+            Ok(method.respond(answer.map_err(to_forward_error)?))
+        }),
+        NodeCall::Settings(query, method) => spawn(shared, reply, |shared| async move {
+            Ok(method.respond(settings::answer(&shared, query).await))
+        }),
+        NodeCall::Report(query, method) => spawn(shared, reply, |shared| async move {
+            Ok(method.respond(report::own(query.topic(), &shared).await))
+        }),
+        NodeCall::Uses(batch, method) => spawn(shared, reply, |shared| async move {
+            let region = shared.regions.get(id).ok_or(ASK_AGAIN)?;
+            Ok(method.respond(region.count_uses(batch).await))
+        }),
+        NodeCall::RunningScript(query, method) => spawn(shared, reply, |shared| async move {
+            Ok(method.respond(shared.regions.serve_script_question(&query)))
+        }),
     }
 }
 

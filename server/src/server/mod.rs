@@ -151,6 +151,7 @@ fn begin_upkeep(shared: &Arc<Shared>) {
     tokio::spawn(defrag::run(Arc::clone(shared)));
     tokio::spawn(resets::follow(Arc::clone(shared)));
     tokio::spawn(shared.regions.clone().coordinate());
+    tokio::spawn(shared.regions.clone().retire_marks());
     tokio::spawn(settings::follow(Arc::clone(shared)));
     tokio::spawn(settings::compare(Arc::clone(shared)));
     tokio::spawn(supervisor::stay_awake(shared.store.config.snapshot()));
@@ -212,8 +213,8 @@ async fn serve(
     })
 }
 
-/// A single node raises its level a tick after its first start. Clients wait for that in the listeners' queues, because libraries ask
-/// once for `redis_version` and the modules, and keep the answer.
+/// A single node raises its level a tick after its first start. Clients wait for that in the listeners' queues, so that their first
+/// command already has all features.
 async fn until_level_is_in_force(shared: &Shared) {
     /// A full disk, or a long log to replay, keeps clients out no longer than this.
     const LIMIT: Duration = Duration::from_secs(3);

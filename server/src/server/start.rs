@@ -120,6 +120,7 @@ pub(super) fn start(
         active_expire: Arc::clone(&opener.active_expire),
         read_leases: opener.read_leases.clone(),
         has_damaged_data: Default::default(),
+        sends_typed_calls: false.into(),
         cluster_identity: opener.identity.clone(),
         stop: watch::Sender::new(StopMode::No),
         background: runtime.handle().clone(),

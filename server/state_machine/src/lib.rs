@@ -85,12 +85,12 @@ pub use memory::evictor::{Eviction, Evictor};
 pub use memory::pressure::Pressure;
 pub use memory::read_ahead::{DiskRead, PARALLEL_READS, ReadAhead};
 pub use memory_only::{KeyState, MemoryOnly, MemoryOnlyStatus, SaveGuard};
+pub use request::RequestKind;
 pub use request::framing;
 pub use request::kept_replies::KeptReplies;
 pub use request::pending_requests::{Outcome, PendingRequest, PendingRequests};
 pub use request::reach::{CROSS_SLOT, Reach, have_one_hash_tag};
 pub use request::unix_time;
-pub use request::{QuestionKind, RequestKind};
 pub use script::called::{AllCalled, CommandFigures, error_code};
 pub use script::caller::Caller;
 pub use script::long_run::{LongRead, LongRun, RunningScript};
@@ -568,7 +568,7 @@ impl Execution<'_, '_> {
                     RequestKind::Commands | RequestKind::Removal => {
                         self.commands_beside_blocked_clients(request)?
                     }
-                    RequestKind::Membership(_) | RequestKind::Question(_) => {
+                    RequestKind::Membership(_) | RequestKind::Cut | RequestKind::Call => {
                         let detail = format!("a request of the kind {kind:?}");
                         return Err(storage::Error::corrupt("Raft entry", detail));
                     }

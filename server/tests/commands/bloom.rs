@@ -10,7 +10,7 @@ use resp::Frame;
 use state_machine::{Call, Machine, framing};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{FIRST_REGION, LogIndex, Term};
-use storage::level::{CHECKED_BLOOM_ITEMS, Level, MODULES, SAFEGUARDS};
+use storage::level::{CHECKED_BLOOM_ITEMS, Level, REDIS_8, TRANSACTIONS};
 use storage::proto::command::{RaftCmdRequest, Request};
 use storage::random;
 
@@ -129,9 +129,9 @@ fn filters_wait_for_their_level() {
     let payload = payload.as_bytes().unwrap();
     let add: &[&[u8]] = &[b"BF.ADD", b"f", b"a"];
     for args in [add, &[b"RESTORE", b"f", b"0", payload]] {
-        assert_eq!(Call::of(args).unwrap().command.needs_level(args), MODULES);
+        assert_eq!(Call::of(args).unwrap().command.needs_level(args), REDIS_8);
     }
-    assert!(replies_at(SAFEGUARDS, add).is_err());
+    assert!(replies_at(TRANSACTIONS, add).is_err());
     for (call, before, after) in [
         ("'BF.ADD', 'f', 'a'", "Unknown Redis command", ":1"),
         ("'BF.EXISTS', 'f', 'a'", "Unknown Redis command", ":0"),
@@ -140,8 +140,12 @@ fn filters_wait_for_their_level() {
         let script = format!("return redis.pcall({call})");
         let reply =
             |level| replies_at(level, &[b"EVAL", script.as_bytes(), b"0", payload]).unwrap();
-        assert!(reply(SAFEGUARDS).contains(before), "{}", reply(SAFEGUARDS));
-        assert_eq!(reply(MODULES).trim_end(), after);
+        assert!(
+            reply(TRANSACTIONS).contains(before),
+            "{}",
+            reply(TRANSACTIONS)
+        );
+        assert_eq!(reply(REDIS_8).trim_end(), after);
     }
 }
 

@@ -1,7 +1,7 @@
 //! JSON documents at each level, and what they cost a script.
 
 use storage::level::{
-    EXACT_JSON, MODULES, OBSERVERS, REDIS_8_10, SAFEGUARDS, SEARCH_PAGES, UNAMBIGUOUS_TILDE,
+    EXACT_JSON, REDIS_8, REDIS_8_10, SEARCH_PAGES, TRANSACTIONS, UNAMBIGUOUS_TILDE,
 };
 
 use super::script_work::Replica;
@@ -10,16 +10,16 @@ use super::script_work::Replica;
 fn documents_wait_for_their_level() {
     let script = ["EVAL", "return redis.pcall('JSON.SET', 'k', '$', 1)", "0"];
     assert!(
-        Replica::at(SAFEGUARDS)
+        Replica::at(TRANSACTIONS)
             .apply(&script)
             .contains("Unknown Redis command")
     );
-    assert!(Replica::at(MODULES).apply(&script).contains("OK"));
+    assert!(Replica::at(REDIS_8).apply(&script).contains("OK"));
 }
 
 #[test]
 fn a_script_pays_for_its_paths() {
-    let replica = Replica::at(MODULES);
+    let replica = Replica::at(REDIS_8);
     replica.apply(&["JSON.SET", "k", "$", &("[".repeat(60) + &"]".repeat(60))]);
     assert!(replica.fuel("JSON.ARRLEN k $[0]") < 1_000);
     assert!(replica.fuel("JSON.ARRLEN k $..*..*") > 50_000);
@@ -49,7 +49,7 @@ fn corrected_results_wait_for_their_level() {
         [10000000000000000000] | JSON.NUMMULTBY k $[0] 2 | [2e19] | overflow"} [10000000000000000000]
         [[1,2],[3],[1]] | JSON.DEL k $[?(@[*]!=1)] | 2 [[1]] | 1 [[1,2],[1]]
         [[1]] | JSON.MSET k $[0] [5,6] k $[0][*] 7 | [[7,7]] | [[7,6]]"#;
-    let replicas = [OBSERVERS, EXACT_JSON].map(Replica::at);
+    let replicas = [REDIS_8, EXACT_JSON].map(Replica::at);
     for row in table.trim().lines() {
         let cells = Vec::from_iter(row.trim().split(" | "));
         for (replica, end) in replicas.iter().zip(&cells[2..]) {
@@ -153,7 +153,7 @@ fn a_script_pays_for_a_projection_on_a_cold_document() {
 
 #[test]
 fn a_further_argument_is_an_error() {
-    let [older, newer] = [OBSERVERS, EXACT_JSON].map(Replica::at);
+    let [older, newer] = [REDIS_8, EXACT_JSON].map(Replica::at);
     let names =
         "DEL,FORGET,CLEAR,RESP,TYPE,STRLEN,ARRLEN,OBJLEN,OBJKEYS,DEBUG MEMORY,DEBUG HELP,STRAPPEND";
     for name in names.split(',') {

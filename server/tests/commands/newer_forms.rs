@@ -1,7 +1,7 @@
 //! The commands and options of Redis 8 and Valkey 9 wait for their level.
 
 use node::region::batch::needs_level;
-use storage::level::{Level, PAGED_TYPES, REDIS_8, REDIS_8_10, SAFEGUARDS};
+use storage::level::{Level, PAGED_TYPES, REDIS_8, REDIS_8_10, TRANSACTIONS};
 
 use super::script_work::Replica;
 
@@ -65,7 +65,7 @@ fn a_request_needs_the_level_and_a_script_sees_the_old_error_below_it() {
     for (command, error) in NEWER {
         assert_eq!(level_of(command), REDIS_8, "{command}");
         assert_eq!(
-            in_script(&replica(SAFEGUARDS), command),
+            in_script(&replica(TRANSACTIONS), command),
             *error,
             "{command}"
         );
@@ -86,7 +86,7 @@ fn data_that_looks_like_a_newer_option_needs_no_level() {
         "ZSCAN z 0 MATCH NOSCORES",
         "GEOSEARCH BYPOLYGON FROMMEMBER BYPOLYGON BYBOX 1 1 m COUNT 3",
     ] {
-        assert!(level_of(command) <= SAFEGUARDS, "{command}");
+        assert!(level_of(command) <= TRANSACTIONS, "{command}");
     }
 }
 
@@ -115,12 +115,12 @@ fn changed_replies_wait_for_the_level() {
             "ERR unknown argument: FNX",
         ),
     ] {
-        assert_eq!(in_script(&replica(SAFEGUARDS), command), old);
+        assert_eq!(in_script(&replica(TRANSACTIONS), command), old);
         assert_eq!(in_script(&replica(REDIS_8), command), new);
     }
     let latitude =
         |level| replica(level).apply(&["EVAL", "return redis.call('GEOPOS', 'z', 'm')[1][2]", "0"]);
-    assert_eq!(latitude(SAFEGUARDS), "-85.05112497791824921");
+    assert_eq!(latitude(TRANSACTIONS), "-85.05112497791824921");
     assert_eq!(latitude(REDIS_8), "-85.05112497791825");
 }
 
@@ -144,7 +144,7 @@ fn a_polygon_has_a_limit_of_vertices() {
 fn small_integers_are_shared_below_the_level_only() {
     let script = "return redis.call('OBJECT', 'REFCOUNT', 's')";
     let references = |level| replica(level).apply(&["EVAL", script, "0"]);
-    assert_eq!(references(SAFEGUARDS), "2147483647");
+    assert_eq!(references(TRANSACTIONS), "2147483647");
     assert_eq!(references(REDIS_8), "1");
 }
 
@@ -153,7 +153,7 @@ fn a_payload_without_a_checksum_waits_for_the_level() {
     let payload = "\0\x03bar\n\0\0\0\0\0\0\0\0\0";
     let restore = |level| replica(level).apply(&["RESTORE", "r", "0", payload]);
     assert_eq!(
-        restore(SAFEGUARDS),
+        restore(TRANSACTIONS),
         "ERR DUMP payload version or checksum are wrong"
     );
     assert_eq!(restore(REDIS_8), "OK");

@@ -3,7 +3,7 @@
 use commands::table::data_commands;
 use commands::waiting::Want;
 use node::region::batch::needs_level;
-use storage::level::{DROPPED_CLAIMS, EXACT_STREAMS, Level, REDIS_8, SAFEGUARDS};
+use storage::level::{DROPPED_CLAIMS, EXACT_STREAMS, Level, REDIS_8, TRANSACTIONS};
 
 use super::script_work::Replica;
 
@@ -53,7 +53,11 @@ fn a_request_needs_the_level_and_a_script_sees_the_old_error_below_it() {
         ("XREADGROUP GROUP g c CLAIM 0 STREAMS s >", SYNTAX),
     ] {
         assert_eq!(needs_level(&words(command)), REDIS_8, "{command}");
-        assert_eq!(in_script(&replica(SAFEGUARDS), command), error, "{command}");
+        assert_eq!(
+            in_script(&replica(TRANSACTIONS), command),
+            error,
+            "{command}"
+        );
         assert_eq!(in_script(&replica(REDIS_8), command), "fine", "{command}");
     }
     for command in [
@@ -61,7 +65,7 @@ fn a_request_needs_the_level_and_a_script_sees_the_old_error_below_it() {
         "XTRIM ACKED MAXLEN = 1",
         "XREADGROUP GROUP CLAIM 1 COUNT 1 STREAMS CLAIM >",
     ] {
-        assert!(needs_level(&words(command)) <= SAFEGUARDS, "{command}");
+        assert!(needs_level(&words(command)) <= TRANSACTIONS, "{command}");
     }
 }
 
@@ -105,7 +109,7 @@ fn changed_replies_wait_for_the_level() {
     ] {
         let script = format!("return {expression}");
         let replies =
-            [SAFEGUARDS, REDIS_8].map(|level| replica(level).apply(&["EVAL", &script, "0"]));
+            [TRANSACTIONS, REDIS_8].map(|level| replica(level).apply(&["EVAL", &script, "0"]));
         assert_eq!(replies, [old, new], "{expression}");
     }
 }
@@ -203,7 +207,7 @@ fn an_entry_finds_the_keys_of_a_blocked_client_as_its_level_says() {
             .positions(&args)
             .collect::<Vec<_>>()
     };
-    assert_eq!((keys(SAFEGUARDS), keys(REDIS_8)), (vec![5, 6], vec![7]));
+    assert_eq!((keys(TRANSACTIONS), keys(REDIS_8)), (vec![5, 6], vec![7]));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use resp::{Frame, FrameDecoder};
 use state_machine::{Machine, framing};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{FIRST_REGION, LogIndex, Term};
-use storage::level::{ANTIMERIDIAN, EARLY_DELIVERIES, Level, REDIS_8, SAFEGUARDS, SCRIPT_WORK};
+use storage::level::{ANTIMERIDIAN, Level, REDIS_8, SCRIPT_WORK, TRANSACTIONS};
 use storage::proto::command::{RaftCmdRequest, Request, RequestHeader};
 
 pub(super) struct Replica {
@@ -246,7 +246,7 @@ fn an_endless_script_ends_at_the_same_command_on_every_replica() {
 /// The replies are those of the release whose newest level is 6.
 #[test]
 fn entries_of_older_levels_are_executed_as_they_were() {
-    let mut replica = Replica::at(EARLY_DELIVERIES);
+    let mut replica = Replica::at(TRANSACTIONS);
     replica.limits.script_max_work_ms = 0;
     for (script, expected) in [
         ("return redis.REDIS_VERSION", "7.2.4"),
@@ -273,7 +273,7 @@ fn loaded_scripts_change_their_edition_with_the_level() {
             "#!lua name={name}\n{check} redis.register_function('{name}', function() {VERSION} end)"
         )
     };
-    let mut replica = Replica::at(EARLY_DELIVERIES);
+    let mut replica = Replica::at(TRANSACTIONS);
     let picky = library(
         "picky",
         "if redis.REDIS_VERSION ~= '7.2.4' then unknown() end",
@@ -308,7 +308,7 @@ fn loaded_scripts_change_their_edition_with_the_level() {
 /// The replies at the older level are those of the release whose newest level is 8.
 #[test]
 fn script_features_of_redis_8_wait_for_their_level() {
-    let (old, new) = (Replica::at(SAFEGUARDS), Replica::at(REDIS_8));
+    let (old, new) = (Replica::at(TRANSACTIONS), Replica::at(REDIS_8));
     let refused = "ERR This Redis command is not allowed from script";
     let unknown = "ERR Unknown Redis command called from script";
     for (script, before, after) in [

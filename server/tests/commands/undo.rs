@@ -227,11 +227,11 @@ fn a_script_that_fails_at_a_refused_command_changes_nothing_at_the_coordinator()
 #[test]
 fn a_script_is_undone_only_from_its_level_on_and_cannot_pretend_to_be() {
     let (mut region, strays) = (
-        sharded(level::CROSS_REGION),
+        sharded(level::SEARCH),
         script(&[line("INCR {x}"), line("GET other")]),
     );
     let mut run = |level, command| send(&mut region, level, request(&[command]));
-    assert!(!is_undone(&run(level::CROSS_REGION, strays.clone())));
+    assert!(!is_undone(&run(level::SEARCH, strays.clone())));
     let reply = run(level::UNDONE_SCRIPTS, strays);
     assert!(is_undone(&reply));
     let error = str::from_utf8(&reply[1..]).unwrap().trim_end();

@@ -132,30 +132,15 @@ pub struct Request {
     /// the resource that the leader lacked: scripts may not begin writes that need it
     #[prost(enumeration = "Lack", tag = "18")]
     pub lack: i32,
-    /// its only command concerns the running script; never in the log
-    #[prost(bool, tag = "19")]
-    pub about_scripts: bool,
     /// its only command blocks, and is not executed until it finds something
     #[prost(message, optional, tag = "20")]
     pub waiting: ::core::option::Option<Waiting>,
-    /// the blocked client with this origin stops waiting; never in the log
-    #[prost(bool, tag = "21")]
-    pub gives_up: bool,
-    /// it holds Pub/Sub messages, or queries about subscribers; never in the log
-    #[prost(bool, tag = "24")]
-    pub about_pubsub: bool,
     /// the client, if it caches its reads (CLIENT TRACKING); execution does not depend on it
     #[prost(uint64, tag = "25")]
     pub client: u64,
     /// the client also caches the reads of these commands
     #[prost(bool, tag = "26")]
     pub tracks_reads: bool,
-    /// its first command concerns the clients of the receiving node; never in the log
-    #[prost(bool, tag = "27")]
-    pub about_clients: bool,
-    /// it names keys that clients have read on the sending node; never in the log
-    #[prost(bool, tag = "34")]
-    pub about_uses: bool,
     /// if set, the request has no commands
     #[prost(message, optional, boxed, tag = "35")]
     pub pause_change: ::core::option::Option<::prost::alloc::boxed::Box<PauseChange>>,
@@ -171,9 +156,6 @@ pub struct Request {
     /// if set, the request has no commands
     #[prost(message, optional, boxed, tag = "29")]
     pub users: ::core::option::Option<::prost::alloc::boxed::Box<UsersMessage>>,
-    /// the receiving node responds with its tinykv.stats.Report; never in the log
-    #[prost(bool, tag = "30")]
-    pub asks_for_report: bool,
     /// if set, the request has one command
     #[prost(message, optional, boxed, tag = "31")]
     pub upload: ::core::option::Option<::prost::alloc::boxed::Box<Upload>>,
@@ -186,9 +168,6 @@ pub struct Request {
     /// if set, there are no commands. The reply is the new settings version, in 8 bytes
     #[prost(message, repeated, tag = "40")]
     pub settings: ::prost::alloc::vec::Vec<SettingChange>,
-    /// the receiving node responds with its StoreSettings; never in the log
-    #[prost(bool, tag = "41")]
-    pub about_settings: bool,
     /// 0: the Root, from a sender that is unaware of sharding
     #[prost(uint64, tag = "11")]
     pub region: u64,
@@ -208,7 +187,7 @@ pub struct Request {
     pub after: ::prost::alloc::vec::Vec<u64>,
     /// `commands` is a tinykv.remote.Question: never in the log
     #[prost(bool, tag = "72")]
-    pub about_region: bool,
+    pub is_call: bool,
     /// its last commands or transactions may get no reply and have no effect; the sender repeats them
     #[prost(bool, tag = "80")]
     pub may_stop_early: bool,
@@ -245,6 +224,21 @@ pub struct Request {
     /// CLIENT IMPORT-SOURCE: its writes see expired keys and fields
     #[prost(bool, tag = "94")]
     pub imports: bool,
+    /// Calls as 0.13.0 sends them: see node::rpc::marks. Never in the log.
+    #[prost(bool, tag = "19")]
+    pub about_scripts: bool,
+    #[prost(bool, tag = "21")]
+    pub gives_up: bool,
+    #[prost(bool, tag = "24")]
+    pub about_pubsub: bool,
+    #[prost(bool, tag = "27")]
+    pub about_clients: bool,
+    #[prost(bool, tag = "30")]
+    pub asks_for_report: bool,
+    #[prost(bool, tag = "34")]
+    pub about_uses: bool,
+    #[prost(bool, tag = "41")]
+    pub about_settings: bool,
 }
 /// Sets a setting of the cluster, or removes it if there is no value.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

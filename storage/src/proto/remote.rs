@@ -4,7 +4,7 @@
 pub struct Question {
     #[prost(
         oneof = "question::About",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18"
     )]
     pub about: ::core::option::Option<question::About>,
 }
@@ -62,7 +62,107 @@ pub mod question {
         /// HeldPages
         #[prost(message, tag = "17")]
         HeldQueries(super::HeldQueries),
+        #[prost(message, tag = "18")]
+        NodeQuery(super::NodeQuery),
     }
+}
+/// A call about state that is outside the log.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeQuery {
+    #[prost(oneof = "node_query::Topic", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    pub topic: ::core::option::Option<node_query::Topic>,
+}
+/// Nested message and enum types in `NodeQuery`.
+pub mod node_query {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Topic {
+        /// UsersAnswer: fetches or announces the users
+        #[prost(message, tag = "1")]
+        Users(super::super::command::UsersMessage),
+        /// StoreSettings
+        #[prost(message, tag = "2")]
+        Settings(super::SettingsQuery),
+        /// Report
+        #[prost(message, tag = "3")]
+        Report(super::ReportQuery),
+        /// Numbers: a batch of node::services::pubsub::wire
+        #[prost(bytes, tag = "4")]
+        PubSub(::prost::bytes::Bytes),
+        /// Names: those that have subscribers
+        #[prost(message, tag = "5")]
+        ChannelNames(super::NamesQuery),
+        /// Numbers: one, if the command has a result
+        #[prost(message, tag = "6")]
+        Clients(super::ClientsQuery),
+        /// a string: the lines of CLIENT LIST
+        #[prost(message, tag = "7")]
+        ClientList(super::ClientsQuery),
+        /// a bool: whether the leader evicts. The batch is of node::region::uses
+        #[prost(bytes, tag = "8")]
+        Uses(::prost::bytes::Bytes),
+        /// bytes: the reply for the client
+        #[prost(message, tag = "9")]
+        RunningScript(super::ScriptQuery),
+        /// none, once this blocked client has left the Region's queue
+        #[prost(message, tag = "10")]
+        GiveUp(super::super::command::Origin),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsersAnswer {
+    /// the newest one in the log
+    #[prost(message, optional, tag = "1")]
+    pub pause: ::core::option::Option<super::store::Pause>,
+    /// empty unless they are newer than the caller's
+    #[prost(bytes = "bytes", tag = "2")]
+    pub users: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SettingsQuery {
+    /// the node adopts this version first
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    /// the caller has new values
+    #[prost(bool, tag = "2")]
+    pub has_changed: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportQuery {
+    #[prost(enumeration = "ReportTopic", tag = "1")]
+    pub topic: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NamesQuery {
+    #[prost(uint32, tag = "1")]
+    pub space: u32,
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub pattern: ::core::option::Option<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Names {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Numbers {
+    #[prost(uint64, repeated, tag = "1")]
+    pub numbers: ::prost::alloc::vec::Vec<u64>,
+}
+/// A subcommand of CLIENT, and the newest logged pause that the caller knows.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientsQuery {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub args: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(message, optional, tag = "2")]
+    pub pause: ::core::option::Option<super::store::Pause>,
+}
+/// SCRIPT KILL, FUNCTION KILL or FUNCTION STATS.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScriptQuery {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub args: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(uint32, tag = "2")]
+    pub protocol: u32,
 }
 /// Read index: a follower that has executed this entry may answer the reads that it got before it asked.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -506,4 +606,40 @@ pub struct SlotCount {
     pub slot: u32,
     #[prost(uint32, tag = "3")]
     pub keys: u32,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ReportTopic {
+    /// the state, the load and the findings
+    Health = 0,
+    /// only the node's progress and current work. It is cheap enough to poll
+    State = 1,
+    /// the state, and what sharding would do to the commands of the next second
+    Survey = 2,
+    /// the state, the load, and the sizes of the slots that the node leads
+    Weights = 3,
+}
+impl ReportTopic {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Health => "Health",
+            Self::State => "State",
+            Self::Survey => "Survey",
+            Self::Weights => "Weights",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "Health" => Some(Self::Health),
+            "State" => Some(Self::State),
+            "Survey" => Some(Self::Survey),
+            "Weights" => Some(Self::Weights),
+            _ => None,
+        }
+    }
 }

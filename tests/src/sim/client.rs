@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use state_machine::framing;
-use storage::level::{self, SCRIPTS, TRANSACTIONS};
+use storage::level::{self, TRANSACTIONS};
 use storage::proto::command::{RaftCmdResponse, Request, Transaction};
 
 use super::accounts::{Accounts, push_scripted_transfer, push_transfer};
@@ -295,7 +295,7 @@ pub(super) fn request(id: u64, key: u8, action: Client) -> Request {
             framing::push(&mut commands, &[b"SET", name.as_bytes(), text.as_bytes()]);
         }
         Client::CompareAndSet { seen, new } => {
-            needs_level = SCRIPTS;
+            needs_level = TRANSACTIONS;
             let seen = seen.map_or(String::new(), |seen| seen.to_string());
             let new = new.to_string();
             let args = [name.as_bytes(), seen.as_bytes(), new.as_bytes()];
@@ -306,7 +306,7 @@ pub(super) fn request(id: u64, key: u8, action: Client) -> Request {
             amount,
             by_script: true,
         } => {
-            needs_level = SCRIPTS;
+            needs_level = TRANSACTIONS;
             push_scripted_transfer(&mut commands, id, (key, to), amount);
         }
         Client::Transfer { to, amount, .. } => {

@@ -12,7 +12,7 @@ use commands::spec::Flags;
 use keyspace::dataset::StoredUsers;
 use parking_lot::Mutex;
 use storage::ids::DbIndex;
-use storage::level::{EXACT_PERMISSIONS, Level, NEWEST, SAFEGUARDS};
+use storage::level::{EXACT_PERMISSIONS, Level, NEWEST, TRANSACTIONS};
 use tokio::sync::watch;
 
 use super::log::AclLog;
@@ -145,8 +145,8 @@ impl CommandDirectory {
             former.or_else(|| self.commands.get(name))
         };
         let command = find(args.get(..1)?)?;
-        // Versions up to SAFEGUARDS find all their subcommands at any level.
-        let is_known = |it: &&Profile| docs::level_of(it.spec.name) <= Some(level.max(SAFEGUARDS));
+        let is_known =
+            |it: &&Profile| docs::level_of(it.spec.name) <= Some(level.max(TRANSACTIONS));
         let subcommand = args.get(..2).and_then(find).filter(is_known);
         Some(subcommand.unwrap_or(command))
     }

@@ -5,14 +5,12 @@ use std::ops::Range;
 use commands::docs::{self, CATEGORIES};
 use commands::key_specs::Place;
 use commands::spec::{Group, Spec};
-use storage::level::{
-    EXACT_PERMISSIONS, Level, MODULES, PAGED_TYPES, SAFEGUARDS, SEARCH, UNKNOWN_DENIALS, USERS,
-};
+use storage::level::UNKNOWN_DENIALS;
 
 use super::sentinel;
 
 /// Rules may name these commands with any subcommand, whether it exists here or not, so that ACL files of Redis load. The list is frozen:
-/// all members since [`USERS`] read exactly these names, and stored rules must stay readable. A new command needs no line here.
+/// stored rules must stay readable. A new command needs no line here.
 const ELSEWHERE: [&str; 12] = [
     "cluster",
     "failover",
@@ -28,7 +26,7 @@ const ELSEWHERE: [&str; 12] = [
     "slowlog",
 ];
 
-/// Commands of Valkey 9 that rules may name since [`SAFEGUARDS`], whether they exist here or not. This list is frozen too.
+/// Commands of Valkey 9 that rules may name, whether they exist here or not. This list is frozen too.
 const OF_VALKEY: [&str; 6] = [
     "client|import-source",
     "clusterscan",
@@ -96,7 +94,7 @@ impl Profile {
         }
     }
 
-    /// The profile that members below [`EXACT_PERMISSIONS`] have, if it differs.
+    /// The profile that members below [`storage::level::EXACT_PERMISSIONS`] have, if it differs.
     pub(super) fn former(&self) -> Option<Self> {
         (self.spec.name == "waitaof").then(|| Self {
             categories: self.categories & !category_bit("@blocking").unwrap_or(0),
@@ -169,36 +167,16 @@ pub(super) fn may_exist_elsewhere(name: &str) -> bool {
         (None, Some((command, subcommand))) => {
             is_word(command)
                 && is_word(subcommand)
-                && (!is_command(command) || level_of_rule(command) > UNKNOWN_DENIALS)
+                && (!is_command(command) || is_newer_than_denials(command))
         }
     }
 }
 
-/// The level from which all members can read a rule about this category, command or `command|first-argument`.
-pub(super) fn level_of_rule(name: &str) -> Level {
-    if matches!(name, "@bloom" | "@json") {
-        return MODULES;
-    }
-    if matches!(
-        name,
-        "@array" | "@cms" | "@cuckoo" | "@tdigest" | "@timeseries" | "@topk"
-    ) {
-        return PAGED_TYPES;
-    }
-    if is_among(&[sentinel::NAME], name) {
-        return EXACT_PERMISSIONS;
-    }
-    if name == "@search" {
-        return SEARCH;
-    }
-    if is_among(&OF_VALKEY, name) {
-        return SAFEGUARDS;
-    }
-    if is_among(&ELSEWHERE, name) {
-        return USERS;
-    }
-    let level = docs::level_of(name).or_else(|| docs::level_of(name.split_once('|')?.0));
-    level.map_or(USERS, |level| level.max(USERS))
+/// Whether a rule could forbid this command before it existed here.
+fn is_newer_than_denials(command: &str) -> bool {
+    let was_always_known = is_among(&ELSEWHERE, command) || is_among(&OF_VALKEY, command);
+    command == sentinel::NAME
+        || (!was_always_known && docs::level_of(command) > Some(UNKNOWN_DENIALS))
 }
 
 fn is_among(names: &[&str], name: &str) -> bool {

@@ -1,9 +1,10 @@
 //! A selector: commands, keys, channels and databases that may be used together. A request must fit one selector of its user as a whole.
 
+use commands::docs;
 use commands::spec::Flags;
 use commands::{glob, sort};
 use storage::ids::DbIndex;
-use storage::level::{Level, SAFEGUARDS, UNKNOWN_DENIALS, USERS};
+use storage::level::Level;
 
 use super::databases::Databases;
 use super::error::{Denial, Mistake};
@@ -334,25 +335,14 @@ impl Selector {
         })
     }
 
-    /// The level from which all members can read these rules.
+    /// The level from which all members know the commands in these rules. A member can always read that a command is forbidden.
     pub fn needs_level(&self) -> Level {
-        let least = if self.databases.is_some() {
-            SAFEGUARDS
-        } else {
-            USERS
-        };
-        self.commands
-            .iter()
-            .map(|rule| match rule.target {
-                RuleTarget::Unknown => UNKNOWN_DENIALS,
-                _ if !rule.allows && rule.name == sentinel::NAME => UNKNOWN_DENIALS,
-                // Members that lack a command or a category can still read that it is forbidden.
-                _ if !rule.allows && !rule.full_name().contains('|') => {
-                    profile::level_of_rule(&rule.name).min(UNKNOWN_DENIALS)
-                }
-                _ => profile::level_of_rule(&rule.full_name()),
-            })
-            .fold(least, Ord::max)
+        let named = self.commands.iter().map(|rule| (rule, rule.full_name()));
+        let named = named.filter(|(rule, name)| rule.allows || name.contains('|'));
+        let level_of =
+            |name: &str| docs::level_of(name).or(docs::level_of(name.split('|').next()?));
+        let levels = named.filter_map(|(_, name)| level_of(&name));
+        levels.max().unwrap_or_default()
     }
 
     /// The forbidden commands and categories that do not exist here.

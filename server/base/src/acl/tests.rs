@@ -62,19 +62,10 @@ fn requests_are_checked_by_command_and_key() {
 #[test]
 fn a_rule_waits_until_all_members_can_read_it() {
     for (rules, level) in [
-        ("+get +@read -blpop +acl|cat +client|tracking", 3),
-        ("+restore-asking +slowlog|stages +memory|nosuch", 3),
-        ("+hotkeys", 4),
-        ("-hotkeys|get", 4),
-        ("+raft.backup|now", 4),
-        ("+get -raft.switch", 8),
-        ("+raft.source", 8),
-        ("+script|show", 8),
-        ("+msetex|k", 8),
-        ("-tfcall", 15),
-        ("-@array", 15),
-        ("+@array", 16),
-        ("-ft.debug|set", 15),
+        ("+get +@read -lmovem -tfcall", 0),
+        ("+lmovem", 17),
+        ("-lmovem|k", 17),
+        ("+get -client|import-source", 16),
     ] {
         let selector = Selector::parse(rules.as_bytes(), ChannelsDefault::None).expect(rules);
         assert_eq!(selector.needs_level().0, level, "{rules}");

@@ -141,7 +141,7 @@ impl Users {
         Ok(Some(users))
     }
 
-    /// The replicated form of the changes since `before`, for nodes that have [`storage::level::BOUNDED_CATALOG`]. It has all users if
+    /// The replicated form of the changes since `before`. It has all users if
     /// those of `before` are not replicated, or if a mark has changed.
     pub fn encode_since(&self, before: &Self) -> StoredUsers {
         if before.version == 0 || self.done != before.done || self.marks != before.marks {

@@ -19,9 +19,6 @@ const ALL: KeyEvents = KeyEvents::of(b"g$lshzxetd");
 /// All classes that have events.
 const CLASSES: KeyEvents = KeyEvents::of(b"g$lshzxetdanocm");
 
-/// The letters that Redis 8 has added.
-const OF_REDIS_8: KeyEvents = KeyEvents::of(b"aocSTIV");
-
 const CHANNELS_OF_KEYS: KeyEvents = KeyEvents::of(b"KE");
 const CHANNELS_OF_FIELDS: KeyEvents = KeyEvents::of(b"STIV");
 
@@ -148,11 +145,6 @@ fn class(event: &str) -> u8 {
             _ => b't',
         },
     }
-}
-
-/// Whether a directive has a value that nodes from before [`storage::level::REDIS_8`] cannot read.
-pub fn needs_redis_8(directive: &str, value: &str) -> bool {
-    directive == "notify-keyspace-events" && KeyEvents::of(value.as_bytes()).meets(OF_REDIS_8)
 }
 
 pub(super) fn get(settings: &Settings) -> String {

@@ -1,7 +1,5 @@
 //! The directives of sharding.
 
-use storage::level::{Level, OBSERVERS, PLACEMENT, SHARDING};
-
 use super::directives::Directive;
 use super::fields::{bool_of, int_of};
 use super::kind::DirectiveKind;
@@ -15,15 +13,6 @@ const MAX_REPLICAS: u64 = 9;
 
 /// The longest zone name, because every report of a node carries it. A longer name is refused.
 const MAX_ZONE_BYTES: usize = 255;
-
-/// The level that the cluster needs before this directive can be set for the whole cluster.
-pub fn level_of(name: &str) -> Option<Level> {
-    match name {
-        "shard-replicas" | "shard-replace-after" | "shard-weigh-interval" => Some(PLACEMENT),
-        "root-voters" => Some(OBSERVERS),
-        _ => ROWS.iter().any(|row| row.name == name).then_some(SHARDING),
-    }
-}
 
 /// The rows.
 pub const ROWS: &[Directive] = &[

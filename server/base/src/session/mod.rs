@@ -87,8 +87,6 @@ pub enum Multi {
     No,
     /// They wait.
     Queueing(MultiQueue),
-    /// MULTI was refused. Clients send the commands and EXEC without reading that reply, so all commands up to EXEC are refused.
-    Refused,
 }
 
 /// The state of one connection.

@@ -5,22 +5,14 @@ use std::ops::Range;
 use keyspace::dataset::Object;
 use keyspace::types::StringRef;
 use resp::Writer;
-use storage::level::{CHECKED_BIT_RANGES, REDIS_8};
+use storage::level::REDIS_8;
 
 use super::super::args::Args;
 use super::super::context::ReadContext;
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
 use super::super::string::clamped_range;
-use super::super::traits::NewerForm;
 use super::{bit_at, bits, unit};
-
-/// BITCOUNT with a start and no end, as in Valkey.
-pub(super) const WITHOUT_END: NewerForm = NewerForm {
-    level: REDIS_8,
-    least_args: 3,
-    is_used: |args| args.len() == 3,
-};
 
 /// A range as given: both ends included, negative ones counted from the end of the string.
 struct Span {
@@ -53,7 +45,7 @@ pub(super) fn bitcount(
     let object = ctx.view.lookup(args.bytes()?)?;
     let is_newer = ctx.may_answer_as(REDIS_8);
     check_type_early(ctx, object.as_ref())?;
-    if object.is_none() && !ctx.may_answer_as(CHECKED_BIT_RANGES) {
+    if object.is_none() && !ctx.may_answer_as(REDIS_8) {
         // The range does not matter then.
         out.integer(0);
         return Ok(());
@@ -139,7 +131,7 @@ pub(super) fn bitpos(
     check_type_early(ctx, object.as_ref())?;
     // A missing key counts as all zeros, whatever the range.
     let of_missing = if wanted { -1 } else { 0 };
-    if object.is_none() && !ctx.may_answer_as(CHECKED_BIT_RANGES) {
+    if object.is_none() && !ctx.may_answer_as(REDIS_8) {
         out.integer(of_missing);
         return Ok(());
     }

@@ -29,7 +29,6 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(needs::bit)
         .fast(),
     DataCommand::read(docs::BITCOUNT, -2, BITMAP, &[READ], count::bitcount)
-        .newer_form(&count::WITHOUT_END)
         .cost(Cost::Of(cost::bitcount)),
     DataCommand::read(docs::BITPOS, -3, BITMAP, &[READ], count::bitpos)
         .cost(Cost::Of(cost::bitpos)),
@@ -49,7 +48,6 @@ pub static COMMANDS: &[DataCommand] = &[
         op::bitop,
     )
     .effects(rules::first_key)
-    .newer_form(&op::NEWER)
     .cost(Cost::Of(cost::bitop))
     .work(Work::All)
     .overwrites(0)

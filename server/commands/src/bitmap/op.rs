@@ -5,20 +5,12 @@ use keyspace::types::StringRef;
 use resp::Writer;
 use storage::level::{Level, REDIS_8};
 
-use super::super::args::{Args, is_one_of};
+use super::super::args::Args;
 use super::super::context::WriteContext;
 use super::super::error::{CommandError, CommandResult};
-use super::super::traits::NewerForm;
 use super::bits;
 use crate::budget::{self, Budget};
 use crate::cost::{BYTES_COMBINED, string_bytes};
-
-/// BITOP with one of [`NEWER_WORDS`].
-pub(super) const NEWER: NewerForm = NewerForm {
-    level: REDIS_8,
-    least_args: 4,
-    is_used: |args| is_one_of(args[1], NEWER_WORDS),
-};
 
 const NEWER_WORDS: &[&str] = &["DIFF", "DIFF1", "ANDOR", "ONE"];
 

@@ -3,7 +3,7 @@
 use keyspace::dataset::Object;
 use keyspace::types::Encoding;
 use resp::Writer;
-use storage::level::QUIET_SETBIT;
+use storage::level::EXACT_BITS;
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
@@ -50,7 +50,7 @@ pub(super) fn setbit(
     let old = byte & mask != 0;
     // A bit that already has this value is no change. But the string still counts as edited, as in Redis.
     let changes = old != on || len <= at;
-    if !changes && !is_raw && ctx.txn.level() >= QUIET_SETBIT {
+    if !changes && !is_raw && ctx.txn.level() >= EXACT_BITS {
         ctx.txn.make_raw(key)?;
     } else if changes || !is_raw {
         reserve_edit(ctx, key, len, at + 1, 1)?;

@@ -1,13 +1,13 @@
 //! ACL.
 
-use storage::level::USERS;
+use storage::level::ADMIN_COMMANDS;
 
 use super::{Argument, Doc};
 
 /// In order of name.
 pub(super) static DOCS: &[Doc] = &[
     Doc::new("acl", "6.0.0", "Manages users and their permissions.")
-        .known_from(USERS)
+        .known_from(ADMIN_COMMANDS)
         .complexity("As its subcommands"),
     Doc::new(
         "acl|cat",

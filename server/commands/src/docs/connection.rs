@@ -1,6 +1,6 @@
 //! Connections.
 
-use storage::level::{CLIENTS, IMPORT_MODE};
+use storage::level::{ADMIN_COMMANDS, IMPORT_MODE};
 
 use super::{Argument, Doc};
 
@@ -69,7 +69,7 @@ pub(super) static DOCS: &[Doc] = &[
         "6.0.0",
         "Turns tracking on or off for the next command.",
     )
-    .known_from(CLIENTS)
+    .known_from(ADMIN_COMMANDS)
     .complexity("O(1)")
     .categories(&["@connection"])
     .arguments(&[Argument::oneof(
@@ -96,7 +96,7 @@ pub(super) static DOCS: &[Doc] = &[
         "6.0.0",
         "Returns the id of the client that receives the connection's invalidations.",
     )
-    .known_from(CLIENTS)
+    .known_from(ADMIN_COMMANDS)
     .complexity("O(1)")
     .categories(&["@connection"]),
     Doc::new("client|help", "5.0.0", "Lists the subcommands.")
@@ -232,7 +232,7 @@ pub(super) static DOCS: &[Doc] = &[
         "6.0.0",
         "Turns invalidations for client-side caching on or off.",
     )
-    .known_from(CLIENTS)
+    .known_from(ADMIN_COMMANDS)
     .complexity("O(1). Some options may introduce additional complexity.")
     .categories(&["@connection"])
     .arguments(&[
@@ -256,7 +256,7 @@ pub(super) static DOCS: &[Doc] = &[
         "6.2.0",
         "Reports what CLIENT TRACKING has set for the connection.",
     )
-    .known_from(CLIENTS)
+    .known_from(ADMIN_COMMANDS)
     .complexity("O(1)")
     .categories(&["@connection"]),
     Doc::new("client|unblock", "5.0.0", "Unblocks a blocked client.")

@@ -1,6 +1,6 @@
 //! RAFT.*, which Redis does not have.
 
-use storage::level::{EXACT_LINK, REPLICATION, SHARDING};
+use storage::level::{ADMIN_COMMANDS, EXACT_LINK, SHARDING};
 
 use super::{Argument, Doc};
 
@@ -14,7 +14,7 @@ pub(super) static DOCS: &[Doc] = &[
         "7.2.0",
         "Makes a backup now, or takes over the backups from before the cluster was moved or copied.",
     )
-    .known_from(REPLICATION)
+    .known_from(ADMIN_COMMANDS)
     .complexity("O(N) where N is the size of the data")
     .arguments(&[Argument::token("adopt", "ADOPT").optional()]),
     Doc::new(

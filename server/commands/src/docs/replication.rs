@@ -1,6 +1,6 @@
 //! Moving data between running servers, and waiting for it.
 
-use storage::level::REPLICATION;
+use storage::level::ADMIN_COMMANDS;
 
 use super::{Argument, Doc};
 
@@ -21,7 +21,7 @@ const PRIMARY: &[Argument] = &[Argument::oneof(
 /// In order of name.
 pub(super) static DOCS: &[Doc] = &[
     Doc::new("migrate", "2.6.0", "Moves keys to another server.")
-        .known_from(REPLICATION)
+        .known_from(ADMIN_COMMANDS)
         .complexity("O(N) where N is the size of the values")
         .categories(&["@keyspace", "@dangerous"])
         .tips(&["nondeterministic_output"])
@@ -66,7 +66,7 @@ pub(super) static DOCS: &[Doc] = &[
         "2.8.0",
         "Sends a replica what it lacks, then every write.",
     )
-    .known_from(REPLICATION)
+    .known_from(ADMIN_COMMANDS)
     .arguments(&[
         Argument::string("replicationid"),
         Argument::integer("offset"),
@@ -76,11 +76,11 @@ pub(super) static DOCS: &[Doc] = &[
         "5.0.0",
         "Makes the cluster a copy of a Redis server, or ends that.",
     )
-    .known_from(REPLICATION)
+    .known_from(ADMIN_COMMANDS)
     .complexity("O(1)")
     .arguments(PRIMARY),
     Doc::new("slaveof", "1.0.0", "The older name of REPLICAOF.")
-        .known_from(REPLICATION)
+        .known_from(ADMIN_COMMANDS)
         .complexity("O(1)")
         .deprecated("5.0.0", "`REPLICAOF`")
         .arguments(PRIMARY),

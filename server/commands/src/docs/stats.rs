@@ -1,6 +1,6 @@
 //! Commands that report on the server.
 
-use storage::level::{REDIS_8, STATISTICS};
+use storage::level::{ADMIN_COMMANDS, REDIS_8};
 
 use super::{Argument, Doc};
 
@@ -49,7 +49,7 @@ pub(super) static DOCS: &[Doc] = &[
         "8.6.0",
         "Finds the keys and clients that cause the load.",
     )
-    .known_from(STATISTICS)
+    .known_from(ADMIN_COMMANDS)
     .complexity("As its subcommands"),
     Doc::new(
         "hotkeys|get",
@@ -100,7 +100,7 @@ pub(super) static DOCS: &[Doc] = &[
         .complexity("O(1)")
         .tips(&["request_policy:special"]),
     Doc::new("latency", "2.8.13", "Reports latency spikes.")
-        .known_from(STATISTICS)
+        .known_from(ADMIN_COMMANDS)
         .complexity("As its subcommands"),
     Doc::new(
         "latency|doctor",
@@ -162,7 +162,7 @@ pub(super) static DOCS: &[Doc] = &[
         "4.0.0",
         "Explains what is wrong with the memory.",
     )
-    .known_from(STATISTICS)
+    .known_from(ADMIN_COMMANDS)
     .complexity("O(1)")
     .tips(&[
         "nondeterministic_output",
@@ -174,7 +174,7 @@ pub(super) static DOCS: &[Doc] = &[
         "4.0.0",
         "Shows the statistics of the allocator.",
     )
-    .known_from(STATISTICS)
+    .known_from(ADMIN_COMMANDS)
     .complexity("O(1)")
     .tips(&[
         "nondeterministic_output",
@@ -186,7 +186,7 @@ pub(super) static DOCS: &[Doc] = &[
         "4.0.0",
         "Gives free memory back to the system.",
     )
-    .known_from(STATISTICS)
+    .known_from(ADMIN_COMMANDS)
     .complexity("O(1)")
     .tips(&["request_policy:all_shards", "response_policy:all_succeeded"]),
     Doc::new(
@@ -194,7 +194,7 @@ pub(super) static DOCS: &[Doc] = &[
         "4.0.0",
         "Reports what the memory is used for.",
     )
-    .known_from(STATISTICS)
+    .known_from(ADMIN_COMMANDS)
     .complexity("O(N) where N is the number of clients")
     .tips(&[
         "nondeterministic_output",
@@ -206,7 +206,7 @@ pub(super) static DOCS: &[Doc] = &[
         "4.0.0",
         "Reports which modules of Redis are built in.",
     )
-    .known_from(STATISTICS)
+    .known_from(ADMIN_COMMANDS)
     .complexity("As its subcommands"),
     Doc::new("module|help", "5.0.0", "Lists the subcommands.").complexity("O(1)"),
     Doc::new(
@@ -217,12 +217,12 @@ pub(super) static DOCS: &[Doc] = &[
     .complexity("O(1)")
     .tips(&["nondeterministic_output_order"]),
     Doc::new("pfselftest", "2.8.9", "Tests the code of HyperLogLogs.")
-        .known_from(STATISTICS)
+        .known_from(ADMIN_COMMANDS)
         .complexity("O(1)")
         .categories(&["@hyperloglog"])
         .system(),
     Doc::new("slowlog", "2.2.12", "Reports which commands were slow.")
-        .known_from(STATISTICS)
+        .known_from(ADMIN_COMMANDS)
         .complexity("As its subcommands"),
     Doc::new(
         "slowlog|get",

@@ -8,7 +8,6 @@ use keyspace::types::{Kind, Limits};
 use resp::Writer;
 use search::{Grammar, Schema};
 use smallvec::SmallVec;
-use storage::level::REDIS_8_10;
 
 use super::{condition, covers, find, schema_of};
 use crate::args::Args;
@@ -19,7 +18,6 @@ use crate::hash::set_fields;
 use crate::needs::KeyNeeds;
 use crate::number::parse_f64;
 use crate::search::grammar;
-use crate::traits::NewerForm;
 
 /// The fields in which FT.ADD stores its options.
 const SCORE_FIELD: &[u8] = b"__score";
@@ -164,18 +162,6 @@ impl<'a> Addition<'a> {
 fn is_language(name: &[u8], grammar: Grammar) -> bool {
     Schema::check(&[b"LANGUAGE", name, b"SCHEMA", b"any", b"TEXT"], grammar).is_ok()
 }
-
-/// FT.ADD with a language that older members refuse.
-pub(super) const NEWER_LANGUAGE: NewerForm = NewerForm {
-    level: REDIS_8_10,
-    least_args: 7,
-    is_used: |args| {
-        let language = Addition::parse(args).ok().and_then(|it| it.language);
-        language.is_some_and(|it| {
-            !is_language(it, Grammar::Level16) && is_language(it, Grammar::LATEST)
-        })
-    },
-};
 
 /// FT.ADD index key score [REPLACE] [PARTIAL] [NOCREATE] [LANGUAGE language] [PAYLOAD payload] [IF condition] FIELDS [field value ...]
 pub(super) fn add(

@@ -62,7 +62,6 @@ const fn add_row(doc: &'static Doc) -> DataCommand {
     // IF reveals values, so the user must be allowed to read the key.
     const KEYS: &[KeySpec] = &[MODIFY.at(2)];
     row(DataCommand::write(doc, -4, HASH, KEYS, add::add).effects(add::effects))
-        .newer_form(&add::NEWER_LANGUAGE)
         .selecting(add::needs)
         .redefines_index(add::redefines_index)
         .time(Time::LongIf(add::has_condition))

@@ -56,7 +56,6 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::GEODIST, -4, GEO, &[READ], place::geodist).selecting(two_members),
     DataCommand::read(docs::GEOHASH, -2, GEO, &[READ], place::geohash).selecting(all_members),
     DataCommand::read(docs::GEOSEARCH, -7, GEO, &[READ], search::geosearch)
-        .newer_form(&options::BY_POLYGON)
         .cost(Cost::Places(search::count_answered))
         .selecting(needs::search),
     DataCommand::read(docs::GEORADIUS_RO, -6, GEO, &[READ], search::georadius_ro)
@@ -84,7 +83,6 @@ pub static COMMANDS: &[DataCommand] = &[
         search::geosearchstore,
     )
     .effects(rules::first_key)
-    .newer_form(&options::BY_POLYGON)
     .cost(Cost::Places(search::count_searched))
     .work(Work::Some(search::count_searched))
     .selecting(needs::stored_search)

@@ -3,26 +3,13 @@
 
 use std::sync::Arc;
 
-use storage::level::REDIS_8;
-
-use super::super::args::{Args, is_one_of};
+use super::super::args::Args;
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::{parse_f64, parse_i64};
-use super::super::traits::NewerForm;
 use super::cell::Point;
 use super::polygon::{MAX_VERTICES, Polygon};
 use super::shape::{Form, Shape};
 use super::{point, unit};
-
-/// A search with BYPOLYGON. A key or a member of that name is followed by an option, not by a number.
-pub(super) const BY_POLYGON: NewerForm = NewerForm {
-    level: REDIS_8,
-    least_args: 10,
-    is_used: |args| {
-        let mut pairs = args.windows(2);
-        pairs.any(|pair| is_one_of(pair[0], &["BYPOLYGON"]) && parse_i64(pair[1]).is_some())
-    },
-};
 
 /// The command whose arguments are parsed. A variant that ends in `Read` stands for the command with `_RO`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -119,7 +119,6 @@ pub static COMMANDS: &[DataCommand] = &[
         .effects(rules::listed_fields::<1>)
         .selecting(needs::fields)
         .fast()
-        .newer_form(&options::NEWER_GET)
         .unix_time(&options::TIME_OF_GET),
     DataCommand::write(docs::HGETDEL, -5, HASH, &[TAKE], expiring::hgetdel)
         .effects(rules::listed_fields::<1>)
@@ -130,7 +129,6 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(needs::fields_with_values)
         .deny_oom()
         .fast()
-        .newer_form(&options::NEWER_SET)
         .unix_time(&options::TIME_OF_SET),
     DataCommand::container(docs::HIMPORT, HASH, HIMPORT).since(REDIS_8_10),
 ];
@@ -160,7 +158,6 @@ const fn ttl_row(doc: &'static Doc, handler: ReadFn) -> DataCommand {
 const fn expire_row(doc: &'static Doc, handler: WriteFn) -> DataCommand {
     DataCommand::write(doc, -6, HASH, &[UPDATE], handler)
         .effects(rules::listed_fields::<1>)
-        .newer_form(&options::NEWER_EXPIRE)
         .selecting(needs::fields)
         .fast()
 }

@@ -2,41 +2,12 @@
 
 use storage::level::{Level, REDIS_8};
 
-use super::super::args::{Args, is_one_of};
+use super::super::args::Args;
 use super::super::error::{CommandError, CommandResult};
 use super::super::expiry::{Conditions, Unit};
 use super::super::number::parse_count;
-use super::super::traits::{NewerForm, UnixTime};
+use super::super::traits::UnixTime;
 use super::expire::{fields, parse_expiry};
-
-/// All options of these commands.
-const WORDS: &[&str] = &[
-    "NX", "XX", "GT", "LT", "FNX", "FXX", "EX", "PX", "EXAT", "PXAT", "KEEPTTL", "PERSIST",
-];
-
-/// HEXPIRE or a related command with two conditions, or with one after the fields.
-pub(super) const NEWER_EXPIRE: NewerForm = NewerForm {
-    level: REDIS_8,
-    least_args: 7,
-    is_used: |args| is_one_of(args[4], WORDS) || has_option_after::<1>(args),
-};
-
-/// HGETEX with an option after the fields.
-pub(super) const NEWER_GET: NewerForm = NewerForm {
-    level: REDIS_8,
-    least_args: 6,
-    is_used: has_option_after::<1>,
-};
-
-/// HSETEX with NX or XX, or with an option after the fields.
-pub(super) const NEWER_SET: NewerForm = NewerForm {
-    level: REDIS_8,
-    least_args: 7,
-    is_used: |args| {
-        let mut before = args[2..].iter().take_while(|arg| !is_fields(arg));
-        before.any(|arg| is_one_of(arg, &["NX", "XX"])) || has_option_after::<2>(args)
-    },
-};
 
 /// Where HGETEX and HSETEX have a Unix time.
 pub(super) const TIME_OF_GET: UnixTime = UnixTime::Among(data_len::<1>);
@@ -53,12 +24,6 @@ fn data_len<const STEP: usize>(args: &[&[u8]], at: usize) -> usize {
     }
     let count = args.get(at + 1).and_then(|count| parse_count(count));
     count.map_or(args.len(), |count| 2 + STEP * count)
-}
-
-fn has_option_after<const STEP: usize>(args: &[&[u8]]) -> bool {
-    let list = (2..args.len()).find(|&at| is_fields(args[at]));
-    let after = list.and_then(|at| args.get(at + data_len::<STEP>(args, at)));
-    after.is_some_and(|arg| is_one_of(arg, WORDS))
 }
 
 /// Takes all arguments, and returns the fields' arguments. `list` takes those after FIELDS. `option` takes an option if one is next.

@@ -20,7 +20,7 @@ use std::borrow::Cow;
 use keyspace::dataset::Object;
 use keyspace::types::Limits;
 use resp::Writer;
-use storage::level::{Level, SPARSE_LIMIT};
+use storage::level::EXACT_BITS;
 
 use super::args::Args;
 use super::budget::{self, Budget};
@@ -77,7 +77,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .cost(cost::REGISTERS)
         .deny_oom()
         .flags(Flags::ADMIN)
-        .since(Level(1)),
+        .since(storage::level::ADMIN_COMMANDS),
 ];
 
 /// Ranks by register.
@@ -155,7 +155,7 @@ fn make_dense(bytes: &mut Vec<u8>) -> CommandResult {
 
 /// A sparse HyperLogLog that would grow beyond this size becomes dense.
 fn sparse_max_bytes(ctx: &WriteContext<'_, '_>) -> usize {
-    match ctx.txn.level() >= SPARSE_LIMIT {
+    match ctx.txn.level() >= EXACT_BITS {
         true => ctx.txn.limits().hll_sparse_max_bytes,
         false => Limits::default().hll_sparse_max_bytes,
     }

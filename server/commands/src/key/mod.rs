@@ -13,7 +13,7 @@ mod walk;
 pub use debug::DEBUG;
 
 use storage::ids::{DB_COUNT, DbIndex};
-use storage::level::REPLICATION;
+use storage::level::ADMIN_COMMANDS;
 
 use super::args::Args;
 use super::cost::{self, Cost};
@@ -179,7 +179,7 @@ pub static COMMANDS: &[DataCommand] = &[
     .payload(3)
     .deny_oom()
     .flags(Flags::ASKING)
-    .since(REPLICATION)
+    .since(ADMIN_COMMANDS)
     .unix_time(&UnixTime::Restore),
     DataCommand::container(docs::OBJECT, KEY, OBJECT),
     DataCommand::container(docs::MEMORY, SERVER, MEMORY),

@@ -11,7 +11,7 @@ mod position;
 
 use keyspace::dataset::{Object, index_range};
 use keyspace::types::{End, ListRef};
-use storage::level::{REDIS_8_10, WAITS};
+use storage::level::{REDIS_8_10, TRANSACTIONS};
 
 use super::args::{self, Args};
 use super::context::WriteContext;
@@ -91,7 +91,7 @@ pub static COMMANDS: &[DataCommand] = &[
     .selecting(needs::heads)
     .time(Time::Quick)
     .waits(blocking::FOR_HEAD)
-    .since(WAITS),
+    .since(TRANSACTIONS),
     DataCommand::write(docs::BRPOP, -3, LIST, BEFORE_TIMEOUT, |ctx, args, out| {
         blocking::pop(ctx, args, End::Tail, out)
     })
@@ -99,12 +99,12 @@ pub static COMMANDS: &[DataCommand] = &[
     .selecting(needs::tails)
     .time(Time::Quick)
     .waits(blocking::FOR_TAIL)
-    .since(WAITS),
+    .since(TRANSACTIONS),
     DataCommand::write(docs::BLMPOP, -5, LIST, AFTER_TIMEOUT, blocking::blmpop)
         .effects(rules::popped)
         .selecting(needs::ends_after_timeout)
         .waits(blocking::FOR_COUNTED)
-        .since(WAITS),
+        .since(TRANSACTIONS),
     DataCommand::write(docs::LSET, 4, LIST, &[UPDATE], position::lset)
         .effects(rules::same)
         .selecting(needs::replaced)
@@ -140,7 +140,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .time(Time::Quick)
         .deny_oom()
         .waits(blocking::FOR_SOURCE)
-        .since(WAITS),
+        .since(TRANSACTIONS),
     DataCommand::write(docs::BRPOPLPUSH, 4, LIST, MOVED, blocking::brpoplpush)
         .effects(rules::moved)
         .brings(waiting::one)
@@ -148,7 +148,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .time(Time::Quick)
         .deny_oom()
         .waits(blocking::FOR_SOURCE)
-        .since(WAITS),
+        .since(TRANSACTIONS),
     move_many_row(docs::LMOVEM, -5),
     move_many_row(docs::BLMOVEM, -6).waits(move_many::FOR_ENOUGH_ELEMENTS),
 ];

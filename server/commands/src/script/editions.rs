@@ -6,16 +6,14 @@ use std::sync::OnceLock;
 
 use keyspace::dataset::Program;
 use lua::Edition;
-use storage::level::{Level, REDIS_8, SCRIPT_WORK};
+use storage::level::{Level, REDIS_8};
 
 use crate::error::CommandResult;
 
-/// The edition in which sources are compiled at this level.
+/// The edition in which sources are compiled at this level. The second one only runs libraries that fail in the third: see [`compiled`].
 pub const fn edition(level: Level) -> Edition {
     if level.0 >= REDIS_8.0 {
         Edition::Third
-    } else if level.0 >= SCRIPT_WORK.0 {
-        Edition::Second
     } else {
         Edition::First
     }

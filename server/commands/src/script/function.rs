@@ -8,13 +8,12 @@ use keyspace::dataset::{Dataset, FunctionIndex, Program, Registered};
 use keyspace::rdb;
 use lua::{Edition, Host, Library, LogLevel, Stop};
 use resp::Writer;
-use storage::level::{BOUNDED_CATALOG, NEWEST};
 
 use super::compiled::with_lua;
 use super::docs;
 use super::editions::{self, edition};
 use super::keep::{is_flush_mode, unkeyed};
-use super::limits::{LibraryQuota, MAX_BYTES};
+use super::limits::LibraryQuota;
 use crate::args::Args;
 use crate::budget::{self, Budget};
 use crate::context::{ReadContext, WriteContext};
@@ -23,7 +22,6 @@ use crate::error::{CommandError, CommandResult};
 use crate::glob;
 use crate::reply::help_lines;
 use crate::spec::{DataCommand, Flags, Group};
-use crate::traits::NewerForm;
 
 const WRITES: Flags = Flags::WRITE.with(Flags::NOSCRIPT);
 
@@ -42,38 +40,12 @@ pub(super) static FUNCTION: &[DataCommand] = &[
     unkeyed(docs::FUNCTION_LOAD, -3, load)
         .effects(rules::same)
         .flags(WRITES)
-        .newer_form(&LOADS_LONG_NAME)
         .deny_oom(),
     unkeyed(docs::FUNCTION_RESTORE, -3, restore)
         .effects(rules::restored_functions)
         .flags(WRITES)
-        .newer_form(&RESTORES_LONG_NAME)
         .deny_oom(),
 ];
-
-/// The longest library name that nodes below [`BOUNDED_CATALOG`] can save. A longer one would stop them, and prevent a rollback.
-const MAX_OLD_NAME_BYTES: usize = 65_523;
-
-static LOADS_LONG_NAME: NewerForm = NewerForm {
-    level: BOUNDED_CATALOG,
-    least_args: 3,
-    is_used: |args| args.last().is_some_and(|source| has_long_name(source)),
-};
-
-static RESTORES_LONG_NAME: NewerForm = NewerForm {
-    level: BOUNDED_CATALOG,
-    least_args: 3,
-    // A payload that exceeds the limit of all libraries is not decompressed here.
-    is_used: |args| {
-        rdb::size(args[2], 0).bytes > MAX_BYTES
-            || rdb::restore_functions(args[2], NEWEST)
-                .is_ok_and(|all| all.iter().any(|it| has_long_name(it)))
-    },
-};
-
-fn has_long_name(source: &[u8]) -> bool {
-    name(source).is_ok_and(|name| name.len() > MAX_OLD_NAME_BYTES)
-}
 
 /// A host that discards a loading library's log lines: every replica loads the library, and again after each start.
 struct Mute {

@@ -1,7 +1,7 @@
 //! SCRIPT LOAD, EXISTS, SHOW, FLUSH, DEBUG and HELP.
 
 use resp::Writer;
-use storage::level::{REDIS_8, SCRIPTS};
+use storage::level::{REDIS_8, TRANSACTIONS};
 
 use super::compiled::{Compiled, digest};
 use super::{docs, edition, limits, parse_digest};
@@ -38,7 +38,7 @@ pub(super) static SCRIPT: &[DataCommand] = &[
 /// A command that changes the Region's scripts or libraries, but no key.
 pub(super) const fn unkeyed(doc: &'static Doc, arity: i32, handler: WriteFn) -> NeedsEffects {
     let row = DataCommand::documented(doc, arity, Group::Scripting, DataHandler::Write(handler));
-    NeedsEffects(row.since(SCRIPTS).spread(Spread::Catalog))
+    NeedsEffects(row.since(TRANSACTIONS).spread(Spread::Catalog))
 }
 
 /// SCRIPT LOAD script

@@ -14,7 +14,7 @@ mod tokens;
 mod wait;
 
 use keyspace::dataset::{Dataset, Digest};
-use storage::level::SCRIPTS;
+use storage::level::TRANSACTIONS;
 
 use super::docs::Doc;
 use super::error::{CommandError, CommandResult};
@@ -74,7 +74,7 @@ const fn runs(doc: &'static Doc, named_by: NamedBy, read_only: bool) -> DataComm
     };
     DataCommand::documented(doc, -3, Group::Scripting, DataHandler::Program(program))
         .flags(flags)
-        .since(SCRIPTS)
+        .since(TRANSACTIONS)
 }
 
 /// The scripting commands.

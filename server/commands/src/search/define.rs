@@ -5,16 +5,15 @@
 use bytes::Bytes;
 use keyspace::dataset::{Dataset, Indexes, SearchIndex};
 use resp::Writer;
-use search::{Grammar, KeyType, Schema};
+use search::{KeyType, Schema};
 use storage::ids::{DB_COUNT, DbIndex};
-use storage::level::{BOUNDED_CATALOG, REDIS_8_10, SEARCH_PAGES};
+use storage::level::{BOUNDED_CATALOG, SEARCH_PAGES};
 
 use super::{find, grammar, initial_scan};
 use crate::args::{Args, is_one_of};
 use crate::context::WriteContext;
 use crate::error::{CommandError, CommandResult};
 use crate::json;
-use crate::traits::NewerForm;
 
 /// The most indexes of a database, and the most aliases.
 const MAX_INDEXES: usize = 1000;
@@ -109,33 +108,6 @@ fn check_room(ctx: &WriteContext<'_, '_>, bytes: usize) -> CommandResult {
         "SEARCH_LIMIT_OVER Index definitions and aliases may take {} MB at most",
         MAX_DEFINITION_BYTES >> 20
     )))
-}
-
-/// Definitions with an option that older members refuse.
-pub(super) static NEWER_OPTIONS: [NewerForm; 2] = [
-    NewerForm {
-        level: REDIS_8_10,
-        least_args: 5,
-        is_used: |args| is_newer_than(Grammar::Level16, args),
-    },
-    NewerForm {
-        level: SEARCH_PAGES,
-        least_args: 5,
-        is_used: |args| is_newer_than(Grammar::Level15, args),
-    },
-];
-
-/// Whether FT.CREATE or FT.ALTER has a valid definition that `grammar` refuses.
-fn is_newer_than(grammar: Grammar, args: &[&[u8]]) -> bool {
-    let mut definition = args[2..].to_vec();
-    if args[0].eq_ignore_ascii_case(b"FT.ALTER")
-        && let Some(at) = definition
-            .iter()
-            .position(|it| it.eq_ignore_ascii_case(b"ADD"))
-    {
-        definition.remove(at);
-    }
-    Schema::check(&definition, grammar).is_err() && Schema::parse(&definition).is_ok()
 }
 
 /// Checks a new definition.

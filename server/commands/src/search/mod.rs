@@ -63,15 +63,9 @@ const fn read(doc: &'static Doc, arity: i32, handler: ReadFn) -> DataCommand {
 
 /// The search commands. Those with `IFX` and `IFNX` come in the stream of a Redis primary.
 pub static COMMANDS: &[DataCommand] = &[
-    define(docs::CREATE, -5, define::create::<false>)
-        .deny_oom()
-        .newer_forms(&define::NEWER_OPTIONS),
-    define(docs::CREATEIFNX, -5, define::create::<true>)
-        .deny_oom()
-        .newer_form(&define::NEWER_OPTIONS[0]),
-    define(docs::ALTER, -6, define::alter::<false>)
-        .deny_oom()
-        .newer_forms(&define::NEWER_OPTIONS),
+    define(docs::CREATE, -5, define::create::<false>).deny_oom(),
+    define(docs::CREATEIFNX, -5, define::create::<true>).deny_oom(),
+    define(docs::ALTER, -6, define::alter::<false>).deny_oom(),
     define(docs::ALTERIFNX, -6, define::alter::<true>).deny_oom(),
     define(docs::DROPINDEX, -2, define::drop_index::<false>)
         .or_read(|args| args.len() < 4, run::read),

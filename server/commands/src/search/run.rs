@@ -276,7 +276,7 @@ impl Source for UnderLock<'_, '_> {
         self.lexicon.dictionary(name)
     }
 
-    fn has_old_nodes(&self) -> bool {
+    fn has_old_order(&self) -> bool {
         self.keys.view.dataset().level() < SEARCH_PAGES
     }
 

@@ -9,26 +9,9 @@ use storage::level::{EXACT_STREAMS, Level, REDIS_8};
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
-use super::super::traits::NewerForm;
 use super::super::unchanged::{Probe, Unchanged};
 use super::parse::{self, AddOptions, Syntax};
 use super::{is_replayed, look, write_id};
-
-/// XADD with one of the options of Redis 8.
-pub(super) static NEWER_ADD: NewerForm = NewerForm {
-    level: REDIS_8,
-    least_args: 6,
-    is_used: |args| {
-        options_of(args, true).is_some_and(|it| it.references.is_some() || it.message.is_some())
-    },
-};
-
-/// XTRIM with one of the options of Redis 8.
-pub(super) static NEWER_TRIM: NewerForm = NewerForm {
-    level: REDIS_8,
-    least_args: 5,
-    is_used: |args| options_of(args, false).is_some_and(|it| it.references.is_some()),
-};
 
 /// Parses the options of XADD or XTRIM, the name first. Uses default limits, so `limit` may differ from the one in force.
 fn options_of<'a>(args: &'a [&'a [u8]], is_add: bool) -> Option<AddOptions<'a>> {

@@ -54,7 +54,6 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::XREAD, -4, STREAM, read::KEYS, read::xread)
         .cost(cost::STREAM_SEARCH)
         .selecting(needs::read_after)
-        .newer_form(&read::WITH_CAP)
         .waits(read::FOR_ENTRIES),
     DataCommand::read(docs::XPENDING, -3, STREAM, &[READ], claim::xpending)
         .selecting(needs::listed)
@@ -62,7 +61,6 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::container(docs::XINFO, STREAM, XINFO),
     DataCommand::write(docs::XADD, -5, STREAM, &[UPDATE], add::xadd)
         .effects(effects::added)
-        .newer_form(&add::NEWER_ADD)
         .cost(Cost::Of(costs::trim::<true>))
         .brings(super::waiting::one)
         .selecting(needs::added)
@@ -71,7 +69,6 @@ pub static COMMANDS: &[DataCommand] = &[
         .fast(),
     DataCommand::write(docs::XTRIM, -4, STREAM, &[DELETE], add::xtrim)
         .effects(effects::trimmed)
-        .newer_form(&add::NEWER_TRIM)
         .cost(Cost::Of(costs::trim::<false>))
         .selecting(needs::trimmed)
         .probe(add::NOTHING_TO_TRIM),
@@ -125,7 +122,6 @@ pub static COMMANDS: &[DataCommand] = &[
     )
     .effects(effects::delivered)
     .selecting(needs::delivered)
-    .newer_forms(&read::WITH_CAP_OR_CLAIM)
     .cost(Cost::Of(costs::xreadgroup))
     .waits(read::FOR_NEW_ENTRIES)
     .work(Work::Some(read::count_delivered))

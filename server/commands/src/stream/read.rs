@@ -11,7 +11,6 @@ use super::super::error::{CommandError, CommandResult};
 use super::super::key_specs::{KeySpec, Place, READ};
 use super::super::number::parse_i64;
 use super::super::positions::Keys;
-use super::super::traits::NewerForm;
 use super::super::waiting::{self, Blocking, Ready, Want};
 use super::super::work::{self, EDITED_FROM_ONE_IN};
 use super::cap::ReplyCap;
@@ -118,29 +117,6 @@ fn min_idle_ms(arg: &[u8]) -> CommandResult<u64> {
     u64::try_from(ms)
         .map_err(|_| CommandError::reply("ERR min-idle-time must be a positive integer"))
 }
-
-/// XREAD with MAXCOUNT or MAXSIZE.
-pub(super) static WITH_CAP: NewerForm = NewerForm {
-    level: REDIS_8_10,
-    least_args: 6,
-    is_used: |args| Request::parse(&mut Args::new(args), false).is_ok_and(|it| it.cap.is_set()),
-};
-
-/// XREADGROUP with MAXCOUNT or MAXSIZE, and with CLAIM.
-pub(super) static WITH_CAP_OR_CLAIM: [NewerForm; 2] = [
-    NewerForm {
-        level: REDIS_8_10,
-        least_args: 9,
-        is_used: |args| Request::parse(&mut Args::new(args), true).is_ok_and(|it| it.cap.is_set()),
-    },
-    NewerForm {
-        level: REDIS_8,
-        least_args: 9,
-        is_used: |args| {
-            Request::parse(&mut Args::new(args), true).is_ok_and(|it| it.claim_ms.is_some())
-        },
-    },
-];
 
 fn only_of_group(option: &str, in_group: bool) -> CommandResult {
     if in_group {

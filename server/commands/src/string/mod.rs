@@ -63,7 +63,6 @@ pub static COMMANDS: &[DataCommand] = &[
         .time(Time::Quick)
         .probe(unchanged::LOCK_IS_HELD)
         .deny_oom()
-        .newer_form(&set::COMPARING)
         .cost(Cost::Of(cost::compared_digest::<3>))
         .unix_time(&set::TIME),
     DataCommand::write(docs::SETNX, 3, STRING, &[CREATE], set::setnx)

@@ -10,7 +10,7 @@ use super::super::error::{CommandError, CommandResult};
 use super::super::expiry::{Unit, absolute_ms};
 use super::super::key_specs::{KeyFlags, KeySpec, MODIFY, OVERWRITE, UPDATE};
 use super::super::number::{parse_count, parse_i64};
-use super::super::traits::{NewerForm, UnixTime};
+use super::super::traits::UnixTime;
 use super::answer;
 use super::compare::{self, Test};
 use super::get::answer_key;
@@ -20,13 +20,6 @@ use crate::budget::Budget;
 pub(super) const KEY: KeySpec = MODIFY
     .depending(key_flags)
     .notes("RW and access because of GET");
-
-/// SET with IFEQ, IFNE, IFDEQ or IFDNE.
-pub(super) const COMPARING: NewerForm = NewerForm {
-    level: REDIS_8,
-    least_args: 5,
-    is_used: compares,
-};
 
 /// Where SET has a Unix time. The key, the value and the value of a condition are not options.
 pub(super) const TIME: UnixTime = UnixTime::Among(|args, at| match at {

@@ -14,25 +14,9 @@ use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::{parse_f64, parse_usize};
 use super::super::reply::write_header;
-use super::super::traits::NewerForm;
 use super::super::work::Work;
 use super::{store, write_pair};
 use crate::budget::Budget;
-
-/// AGGREGATE COUNT.
-pub(super) const COUNTING: NewerForm = NewerForm {
-    level: REDIS_8,
-    least_args: 5,
-    is_used: |args| {
-        let is = |arg: &[u8], word: &[u8]| arg.eq_ignore_ascii_case(word);
-        // Keys may have these names too, so skip them. In the longer STORE commands, a destination precedes `numkeys`.
-        let at = 1 + usize::from(args[0].len() > "zunion".len());
-        let keys = parse_usize(args[at]);
-        let options = keys.and_then(|keys| args[at + 1..].get(keys..));
-        let mut pairs = options.unwrap_or_default().windows(2);
-        pairs.any(|pair| is(pair[0], b"AGGREGATE") && is(pair[1], b"COUNT"))
-    },
-};
 
 /// The fuel for looking up a member in a small set: see [`crate::cost`].
 const LOOKUP_STEPS: usize = 4;

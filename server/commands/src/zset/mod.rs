@@ -15,7 +15,7 @@ mod remove;
 use keyspace::dataset::{Object, Taken};
 use keyspace::types::{Item, SortedSetRef};
 use resp::{Protocol, Writer};
-use storage::level::WAITS;
+use storage::level::TRANSACTIONS;
 
 use self::pop::End;
 use super::algebra::{Operation, intersected, subtracted};
@@ -70,7 +70,6 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(needs::counted_members)
         .fast(),
     DataCommand::read(docs::ZSCAN, -3, ZSET, &[READ], member::zscan)
-        .newer_form(&super::scan::NO_SCORES)
         .cost(Cost::Of(cost::element_scan))
         .selecting(walked),
     DataCommand::read(docs::ZRANDMEMBER, -2, ZSET, &[READ], member::zrandmember)
@@ -102,13 +101,11 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::ZUNION, -3, ZSET, COUNTED, |ctx, args, out| {
         algebra::answer(Operation::Unite, "zunion", ctx, args, out)
     })
-    .newer_form(&algebra::COUNTING)
     .cost(Cost::Combines(Work::All)),
     DataCommand::read(docs::ZINTER, -3, ZSET, COUNTED, |ctx, args, out| {
         algebra::answer(Operation::Intersect, "zinter", ctx, args, out)
     })
     .selecting(intersected::<1, true>)
-    .newer_form(&algebra::COUNTING)
     .cost(Cost::Combines(Work::Smallest)),
     DataCommand::read(docs::ZINTERCARD, -3, ZSET, COUNTED, algebra::zintercard)
         .selecting(intersected::<1, true>)
@@ -182,7 +179,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .effects(rules::popped)
         .selecting(needs::ends_after_timeout)
         .waits(blocking::FOR_COUNTED)
-        .since(WAITS),
+        .since(TRANSACTIONS),
     DataCommand::write(
         docs::ZRANGESTORE,
         -5,
@@ -198,14 +195,12 @@ pub static COMMANDS: &[DataCommand] = &[
     store_row(docs::ZUNIONSTORE, |ctx, args, out| {
         algebra::store_result(Operation::Unite, "zunionstore", ctx, args, out)
     })
-    .newer_form(&algebra::COUNTING)
     .cost(Cost::Combines(Work::All))
     .work(Work::All),
     store_row(docs::ZINTERSTORE, |ctx, args, out| {
         algebra::store_result(Operation::Intersect, "zinterstore", ctx, args, out)
     })
     .selecting(intersected::<2, true>)
-    .newer_form(&algebra::COUNTING)
     .cost(Cost::Combines(Work::Smallest))
     .work(Work::Smallest),
     store_row(docs::ZDIFFSTORE, |ctx, args, out| {
@@ -232,7 +227,7 @@ const fn blocking_row(doc: &'static Doc, handler: WriteFn) -> DataCommand {
         .effects(rules::popped)
         .time(Time::Quick)
         .waits(blocking::FOR_KEYS)
-        .since(WAITS)
+        .since(TRANSACTIONS)
         .fast()
 }
 

@@ -26,7 +26,6 @@ use resp::Writer;
 use socket2::SockRef;
 use state_machine::Call;
 use state_machine::waits::is_nothing;
-use storage::level::EXACT_STREAMS;
 use storage::proto::command::RaftCmdResponse;
 use storage::proto::stats::WriteTimes;
 use tokio::io::AsyncWriteExt;
@@ -312,9 +311,7 @@ impl WaitingConnection<'_> {
             // The command waits for entries after the current last one.
             ids = self.last_ids(first, &args).await?;
         }
-        let (of_last, of_next): (Vec<_>, Vec<_>) =
-            ids.iter().partition(|(at, _)| args[*at] == b"+");
-        of_next.iter().for_each(|(at, id)| args[*at] = id);
+        ids.iter().for_each(|(at, id)| args[*at] = id);
         let call = first.call();
         let batch_of = |args: &[&[u8]]| {
             let mut batch = BatchBuilder::one(Call { args, ..call }, self.session);
@@ -325,15 +322,12 @@ impl WaitingConnection<'_> {
             }
             batch
         };
-        let mut batch = batch_of(&args);
+        let batch = batch_of(&args);
         if batch.reads_only() {
             let response = read(shared, self.session, &batch).await?;
             if !is_nothing(&response.replies) {
                 return Ok(Break(response));
             }
-            // An older leader cannot wait for `+`, so the stream is waited for as with `$`.
-            of_last.iter().for_each(|(at, id)| args[*at] = id);
-            batch = batch_of(&args);
         }
         if let Some(cursor) = cursor {
             let form = (cursor.final_form)(&args);
@@ -376,22 +370,18 @@ impl WaitingConnection<'_> {
         Ok(read(self.shared, self.session, &batch).await?.replies)
     }
 
-    /// The newest ids of the streams that XREAD reads from `$`, with their places among the arguments. Below [`EXACT_STREAMS`] also of
-    /// those that it reads from `+`.
+    /// The newest ids of the streams that XREAD reads from `$`, with their places among the arguments.
     async fn last_ids(
         &self,
         first: &Passed<'_, '_>,
         args: &[&[u8]],
     ) -> Result<Vec<(usize, Vec<u8>)>, Failure> {
         let keys: Vec<usize> = first.command.spec.keys.positions(args).collect();
-        let is_older = self.shared.regions.root().level() < EXACT_STREAMS;
         let mut ids = Vec::new();
         for at in keys.iter().copied() {
             let id_at = at + keys.len();
-            match args.get(id_at).copied() {
-                Some(b"$") => {}
-                Some(b"+") if is_older => {}
-                _ => continue,
+            if args.get(id_at).is_none_or(|id| *id != b"$") {
+                continue;
             }
             let info = self.look(&[b"XINFO", b"STREAM", args[at]]).await?;
             ids.push((id_at, last_id(&info)));

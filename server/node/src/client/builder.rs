@@ -14,7 +14,7 @@ use commands::spec::{Flags, Group};
 use commands::traits::Time;
 use state_machine::{Call, Reach, framing};
 use storage::ids::DbIndex;
-use storage::level::{self, Level};
+use storage::level::Level;
 use storage::proto::command::{Lack, Request};
 
 use crate::region::Region;
@@ -70,8 +70,8 @@ pub(super) struct BatchBuilder {
     /// There are fewer databases than usual, and a command may name one.
     sends_databases: bool,
     needs_level: Level,
-    /// `rename-command` for scripts, and the level that their Region must have reached.
-    renames: Option<(Bytes, Level)>,
+    /// `rename-command` for scripts.
+    renames: Bytes,
     /// A command may change a search index, which its Region allows only some users.
     may_redefine_index: bool,
     /// The fieldsets that the next command sees.
@@ -100,7 +100,7 @@ impl BatchBuilder {
             databases: shared.store.databases,
             is_alone: !shared.regions.is_sharded() && shared.regions.root().is_alone(),
             expected: commands,
-            renames: (shared.registry.renames()).for_request(|| shared.regions.root().level()),
+            renames: shared.registry.renames().for_request(),
             ..Self::default()
         };
         if session.fieldsets.memory_bytes() > 0 {
@@ -203,17 +203,14 @@ impl BatchBuilder {
         if (self.properties.runs_script || uses_index) && user != DEFAULT_USER {
             request.user = user.clone();
         }
-        if let Some((renames, level)) = self.renames.filter(|_| self.properties.runs_script) {
-            request.renames = renames;
-            request.needs_level = request.needs_level.max(level.0);
-        }
-        if self.properties.runs_script && self.lacks_replicas {
-            request.set_lack(Lack::Replicas);
-            request.needs_level = request.needs_level.max(level::SAFEGUARDS.0);
+        if self.properties.runs_script {
+            request.renames = self.renames;
+            if self.lacks_replicas {
+                request.set_lack(Lack::Replicas);
+            }
         }
         if self.sends_databases {
             request.databases = self.databases.get().into();
-            request.needs_level = request.needs_level.max(level::SAFEGUARDS.0);
         }
         CommandBatch {
             request,

@@ -222,7 +222,7 @@ impl<S: Socket> ClientConnection<S> {
                 let ran = !self.pipeline.is_empty();
                 self.pipeline.queued_bytes = match &self.session.multi {
                     Multi::Queueing(queue) => queue.memory_bytes(),
-                    Multi::No | Multi::Refused => 0,
+                    Multi::No => 0,
                 };
                 let more = self.pipeline.finish();
                 self.note_buffers()?;

@@ -6,7 +6,6 @@
 use base::session::ReplyMode;
 use resp::Writer;
 use smallvec::SmallVec;
-use storage::level::TRANSACTIONS;
 use storage::proto::command::Lack;
 
 use super::builder::{self, BatchBoundary, BatchBuilder, LongFinder};
@@ -231,9 +230,7 @@ impl<'c> PipelineRunner<'c> {
             let overtakes = data.call().runs_script() && !parts.messages.is_empty();
             !is_refused && !overtakes && self.has_room(builder, data)
         };
-        if !commands.iter().all(may_join)
-            || (!parts.has_transactions && regions.root().level() < TRANSACTIONS)
-        {
+        if !commands.iter().all(may_join) {
             return None;
         }
         commands.iter().for_each(|data| builder.push(data.call()));

@@ -134,7 +134,7 @@ fn may_change(shared: &Shared, session: &Session, entry: &RegistryEntry, args: &
                 let entry = &shared.registry.entries()[queued.id];
                 may_change(shared, session, entry, &queued.args)
             }),
-            Multi::No | Multi::Refused => false,
+            Multi::No => false,
         },
         CommandHandler::Admin(_) => entry.publishes() || entry.spec.flags.has(Flags::WRITE),
         _ => false,

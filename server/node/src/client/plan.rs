@@ -12,7 +12,6 @@ use commands::spec::Flags;
 use resp::Writer;
 use state_machine::Call;
 use storage::ids::DbIndex;
-use storage::level::{PUBLISHING_TRANSACTIONS, TRANSACTIONS};
 use storage::proto::command::{Published, Selected, Transaction};
 
 use super::builder::BatchBuilder;
@@ -71,17 +70,13 @@ pub(super) fn plan(
     let mut batch = builder.finish(session);
     batch.request.transaction = Some(Box::new(transaction));
     mark_transactions(&mut batch, next);
-    if publishes {
-        batch.properties.writes = true;
-        batch.request.needs_level = batch.request.needs_level.max(PUBLISHING_TRANSACTIONS.0);
-    }
+    batch.properties.writes |= publishes;
     Some(batch)
 }
 
 /// Makes a batch consist of transactions. `next` has the number of commands before each one but the first.
 pub(super) fn mark_transactions(batch: &mut CommandBatch, next: Vec<u32>) {
     batch.request.transaction.get_or_insert_default().next = next;
-    batch.request.needs_level = batch.request.needs_level.max(TRANSACTIONS.0);
 }
 
 /// The database that a queued command will select, if it is a SELECT that succeeds.

@@ -10,7 +10,6 @@ use commands::error::{CommandError, CommandResult};
 use commands::spec::DataHandler;
 use resp::Writer;
 use smallvec::SmallVec;
-use storage::level::PUBLISHING_TRANSACTIONS;
 
 use super::dispatch::{Dispatch, gate};
 use super::pipeline::RequestArgs;
@@ -97,7 +96,7 @@ impl PipelineRunner<'_> {
                 _ => {}
             }
         }
-        is_overtaken && bytes <= ENTRY_BYTES && region.level() >= PUBLISHING_TRANSACTIONS
+        is_overtaken && bytes <= ENTRY_BYTES
     }
 
     /// Publishes the message of `args`, which is at `at` in the pipeline, and the messages after it. Returns the next position.

@@ -33,6 +33,7 @@ use crate::route::{Target, replies};
 use crate::services::feeds::{self, FeedListener};
 use crate::services::pubsub::Subscribing;
 use crate::services::registry::RegistryEntry;
+use crate::services::registry::Verb;
 use crate::services::{AdminCall, AdminCommand, SessionCommand, Shared, request_memory, users};
 use crate::store::unreadable;
 
@@ -124,9 +125,9 @@ impl<'c> PipelineRunner<'c> {
             self.settle_choice(&mut chosen, at);
             self.take_messages();
             let mut next = gate(shared, self.session, self.pipeline.args(at));
-            if !are_current && self.needs_current_users(&next) {
+            if (!are_current && self.needs_current_users(&next)) || self.awaits_floor(&next) {
                 let Some(error) = &no_leader else {
-                    no_leader = Box::pin(users::confirm(shared)).await.err();
+                    no_leader = Box::pin(until_available(shared)).await.err();
                     is_confirmed = no_leader.is_none();
                     continue;
                 };
@@ -185,6 +186,16 @@ impl<'c> PipelineRunner<'c> {
             && self.out.len() < FLUSH_BYTES
     }
 
+    /// Whether a command is about data, while the cluster is [below the floor](crate::route::Regions::is_below_floor).
+    #[inline]
+    fn awaits_floor(&self, next: &Dispatch<'_, '_>) -> bool {
+        self.shared.regions.is_below_floor()
+            && matches!(
+                next,
+                Dispatch::Data(_) | Dispatch::Transaction(_, Verb::Watch, _)
+            )
+    }
+
     /// Before a command that may take long: whether there are replies to send first. The runner then returns, and the command waits.
     pub(super) fn flushes_first(&mut self) -> bool {
         self.must_flush = !self.out.is_empty();
@@ -224,14 +235,6 @@ impl<'c> PipelineRunner<'c> {
                 return self.stop_before_wait(at);
             }
             Dispatch::Session(entry, command, first, args) => {
-                let (level, name) = (entry.spec.level, entry.spec.name);
-                if level > shared.regions.root().level()
-                    && let Err(failure) = Box::pin(shared.regions.require(level, name)).await
-                {
-                    self.refuse(&args, &failure.into());
-                    self.settle_reply(mark);
-                    return next;
-                }
                 if command.traits.subscribes {
                     self.prepare_subscription(at, subscribed).await;
                 } else if command.traits.tracks {
@@ -311,7 +314,7 @@ impl<'c> PipelineRunner<'c> {
     /// have passed the gates already.
     pub(super) async fn run_batch(&mut self, from: usize, passed: &[Passed<'c, 'c>]) -> usize {
         let shared = self.shared;
-        if let Some(value) = upload::position(shared, passed[0].call()) {
+        if let Some(value) = upload::position(passed[0].call()) {
             return Box::pin(self.run_upload(from, &passed[0], value)).await;
         }
         let mut ids = SmallVec::new();
@@ -609,6 +612,15 @@ impl<'c> PipelineRunner<'c> {
             self.out.truncate(mark);
         }
     }
+}
+
+/// Waits until the node can run data commands. The lack of a leader is reported first, because only a leader raises the level.
+async fn until_available(shared: &Shared) -> CommandResult {
+    let confirmed = users::confirm(shared).await;
+    if confirmed.is_ok() || shared.regions.root().leader().is_some() {
+        shared.regions.until_floor().await?;
+    }
+    confirmed
 }
 
 /// Counts bytes that were read from a client.

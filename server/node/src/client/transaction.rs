@@ -9,7 +9,6 @@ use bytes::Bytes;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::Flags;
 use resp::Writer;
-use storage::level::TRANSACTIONS;
 
 use super::builder::{self, BatchBuilder};
 use super::dispatch::Dispatch;
@@ -19,7 +18,7 @@ use super::runner::PipelineRunner;
 use crate::region::failure::{self, Failure};
 use crate::route::{replies, watch};
 use crate::services::registry::{CommandHandler, RegistryEntry, Verb};
-use crate::services::{Shared, request_memory};
+use crate::services::request_memory;
 
 /// The outcome of a transaction's data commands.
 enum ExecResult {
@@ -30,10 +29,6 @@ enum ExecResult {
     Failed(Failure),
     /// The transaction is too large, or memory or disk is full.
     Refused(CommandError),
-}
-
-async fn come_into_force(shared: &Shared) -> Result<(), Failure> {
-    shared.regions.require(TRANSACTIONS, "transactions").await
 }
 
 impl PipelineRunner<'_> {
@@ -52,7 +47,7 @@ impl PipelineRunner<'_> {
         let (started_ns, mark) = (self.batch_stats.started_ns, self.out.len());
         self.session.client.note_command(entry.id);
         let result = match verb {
-            Verb::Multi => self.multi().await,
+            Verb::Multi => self.multi(),
             // Boxed, so that the future of every connection stays small.
             Verb::Exec => Box::pin(self.exec(&mut next)).await,
             Verb::Discard => self.discard(),
@@ -76,7 +71,6 @@ impl PipelineRunner<'_> {
 
     /// Handles a command after MULTI, which is at `at` in the pipeline. Returns the next position.
     pub(super) async fn in_multi(&mut self, next: Dispatch<'_, '_>, at: usize) -> usize {
-        let refused = matches!(self.session.multi, Multi::Refused);
         let (entry, first, args) = match next {
             Dispatch::Transaction(entry, verb, args) if verb != Verb::Unwatch => {
                 return self.run_transaction(entry, verb, &args, at).await;
@@ -97,10 +91,6 @@ impl PipelineRunner<'_> {
                 (entry, 1, args)
             }
         };
-        if refused {
-            self.refuse_at_gate(&args, CommandError::MULTI_REFUSED);
-            return at + 1;
-        }
         // MIGRATE waits for another server, so it cannot be part of one entry.
         let writes_on_its_own =
             matches!(entry.runs, CommandHandler::Admin(_)) && entry.spec.flags.has(Flags::WRITE);
@@ -162,13 +152,9 @@ impl PipelineRunner<'_> {
         Ok(())
     }
 
-    async fn multi(&mut self) -> CommandResult {
+    fn multi(&mut self) -> CommandResult {
         if !matches!(self.session.multi, Multi::No) {
             return Err(CommandError::reply("ERR MULTI calls can not be nested"));
-        }
-        if let Err(failure) = Box::pin(come_into_force(self.shared)).await {
-            self.session.multi = Multi::Refused;
-            return Err(failure.into());
         }
         let queue = MultiQueue::default();
         self.session.client.note_queue(Some(&queue));
@@ -189,7 +175,6 @@ impl PipelineRunner<'_> {
             let text = "ERR WATCH inside MULTI is not allowed";
             return Err(CommandError::reply(text));
         }
-        come_into_force(self.shared).await?;
         let (regions, db) = (&self.shared.regions, self.session.db);
         watch::begin(regions, db, &mut self.session.watch, keys).await?;
         self.ok()
@@ -204,7 +189,7 @@ impl PipelineRunner<'_> {
                 self.session.watch = watch;
                 return Err(CommandError::reply("ERR EXEC without MULTI"));
             }
-            Multi::Queueing(_) | Multi::Refused => return Err(CommandError::EXEC_ABORTED),
+            Multi::Queueing(_) => return Err(CommandError::EXEC_ABORTED),
         };
         self.check_queue(&mut queue).await?;
         let after = *next;

@@ -6,7 +6,6 @@
 use base::session::{Multi, Reads, ReplyMode};
 use futures_util::future::join;
 use smallvec::SmallVec;
-use storage::level::CHECKED_USERS;
 
 use super::builder;
 use super::dispatch::{Dispatch, Passed, gate};
@@ -71,7 +70,7 @@ impl PipelineRunner<'_> {
             && session.subscriptions.is_empty()
             && !session.login.is_outdated(&shared.store.users)
             && shared.users_lease.has_any_answer()
-            && shared.regions.root().level() >= CHECKED_USERS
+            && !shared.regions.is_below_floor()
             // A restored node has a level before it is part of a cluster. The usual way reports why it waits.
             && (shared.regions.root().leader().is_some() || users::ensure_bootstrapped(shared).is_ok())
     }

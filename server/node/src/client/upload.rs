@@ -5,7 +5,6 @@
 
 use base::session::{Reads, Session};
 use state_machine::{Call, framing};
-use storage::level::UPLOADS;
 use storage::proto::command::{RaftCmdResponse, Upload};
 
 use super::builder::BatchBuilder;
@@ -20,11 +19,9 @@ const FROM_BYTES: usize = 8 << 20;
 
 /// The position of the value that is to be uploaded, if there is one.
 #[inline]
-pub(super) fn position(shared: &Shared, call: Call<'_>) -> Option<usize> {
+pub(super) fn position(call: Call<'_>) -> Option<usize> {
     call.command.traits.whole_value.filter(|&at| {
-        call.args[at].len() >= FROM_BYTES
-            && framing::size_bytes(call.args) <= framing::MAX_BYTES
-            && shared.regions.root().level() >= UPLOADS
+        call.args[at].len() >= FROM_BYTES && framing::size_bytes(call.args) <= framing::MAX_BYTES
     })
 }
 
@@ -37,7 +34,6 @@ pub(super) async fn run(
 ) -> Result<RaftCmdResponse, Failure> {
     let send = async |args: &[&[u8]], upload: Option<Upload>| {
         let mut batch = BatchBuilder::one(Call { args, ..call }, session);
-        batch.request.needs_level = batch.request.needs_level.max(UPLOADS.0);
         // With GET it answers the old value, which is likely to be large too.
         batch.request.takes_long = true;
         batch.request.upload = upload.map(Box::new);

@@ -68,13 +68,13 @@ impl RegionCopies {
                 )
             };
         // Until the other nodes notice, they still name a leader that is gone or has lost its majority.
-        let answering = voters.iter().filter(|store| reports.has_answered(**store));
+        let answering = voters.iter().filter(|store| reports.of(**store).is_some());
         let has_majority = 2 * answering.count() > voters.len();
-        let leader = leader.filter(|store| has_majority && reports.has_answered(*store));
+        let leader = leader.filter(|store| has_majority && reports.of(*store).is_some());
         // A follower that waits for a snapshot is not among the live members, however few entries it lacks.
         let has_live_members = id == FIRST_REGION && !status.live_members.is_empty();
         let state = |store: StoreId| match leader {
-            _ if !reports.has_answered(store) => CopyState::Missing,
+            _ if reports.of(store).is_none() => CopyState::Missing,
             None => CopyState::Leaderless,
             Some(leader) if leader == store => CopyState::Current,
             Some(_) if joining.contains(&store) => CopyState::Behind,

@@ -8,15 +8,15 @@ use std::time::Duration;
 use base::process::version::TINYKV_VERSION;
 use base::stats::hot;
 use os::tls::LinkEncryption;
-use state_machine::framing;
 use storage::ids::{RegionId, StoreId};
-use storage::proto::command::Request;
 use storage::proto::stats::{HotSpots, MoveReport, RegionReport, Report, SlowCommand};
 
 use super::{findings, survey};
-use crate::rpc::marks::GET_REPORT;
-use crate::rpc::{self, NoAnswer};
+use crate::rpc::remote::get_report;
 use crate::services::Shared;
+use storage::ids::FIRST_REGION;
+use storage::proto::remote::ReportQuery;
+pub use storage::proto::remote::ReportTopic as Topic;
 
 /// A node that takes longer is left out.
 pub const TIMEOUT: Duration = Duration::from_millis(500);
@@ -24,49 +24,12 @@ pub const TIMEOUT: Duration = Duration::from_millis(500);
 /// The most slow log entries in a report. It holds the newest ones.
 const MAX_SLOW_COMMANDS: usize = 128;
 
-/// What a report is to hold. A node of an older version always answers with [`Self::Health`].
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Topic {
-    /// Only the node's progress and current work. It is cheap enough to poll.
-    State,
-    /// Also load and findings.
-    Health,
-    /// Also what sharding would do to the commands of the next [`survey::DURATION`].
-    Survey,
-    /// The state, the load, and the sizes of the slots that the node leads.
-    Weights,
-}
-
-impl Topic {
-    fn word(self) -> &'static [u8] {
-        match self {
-            Self::State => b"state",
-            Self::Health => b"report",
-            Self::Survey => b"survey",
-            Self::Weights => b"weights",
-        }
-    }
-
-    /// The topic that another node asks for.
-    pub fn of(question: &Request) -> Self {
-        let args = framing::iter(&question.commands)
-            .flatten()
-            .next()
-            .unwrap_or_default();
-        let is_asked = |topic: &Self| args.first() == Some(&topic.word());
-        [Self::State, Self::Survey, Self::Weights]
-            .into_iter()
-            .find(is_asked)
-            .unwrap_or(Self::Health)
-    }
-}
-
 /// The reports of all nodes.
 pub struct Reports {
     /// In the order of their ids, this node included.
     pub answered: Vec<Report>,
-    /// The nodes that sent no report, with the reason.
-    pub missing: Vec<(StoreId, NoAnswer)>,
+    /// The nodes that sent no report.
+    pub missing: Vec<StoreId>,
 }
 
 impl Reports {
@@ -87,29 +50,29 @@ impl Reports {
             true => Default::default(),
             false => shared.store.others(),
         };
-        let question = GET_REPORT.with(rpc::commands(&[&[topic.word()]]));
+        let question = get_report(
+            FIRST_REGION,
+            ReportQuery {
+                topic: topic.into(),
+            },
+        );
         let asked = question.call_each(&shared.store, &others, Some(timeout));
         let (own, answers) = tokio::join!(own(topic, shared), asked);
         let (mut answered, mut missing) = (vec![own], Vec::new());
         for (store, answer) in answers {
             match answer {
-                Ok(report) => answered.push(report),
-                Err(why) => missing.push((store, why)),
+                Some(report) => answered.push(report),
+                None => missing.push(store),
             }
         }
         answered.sort_unstable_by_key(|report| report.store_id);
-        missing.sort_unstable_by_key(|(store, _)| *store);
+        missing.sort_unstable();
         Self { answered, missing }
     }
 
     /// The report of one node.
     pub fn of(&self, store: StoreId) -> Option<&Report> {
         self.answered.iter().find(|it| it.store_id == store.get())
-    }
-
-    /// Whether a node has answered, even if its version is too old for a report.
-    pub fn has_answered(&self, store: StoreId) -> bool {
-        self.of(store).is_some() || self.missing.contains(&(store, NoAnswer::Older))
     }
 
     /// The node that claims to lead a Region of a sharded cluster, with its report. If two claim it, the one that is behind is deposed.

@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use state_machine::{Call, Reach};
 use storage::shard::slot_of;
 
-use storage::level::UNDONE_SCRIPTS;
 use storage::proto::stats::affected::Effect;
 use storage::proto::stats::{Affected, Survey};
 
@@ -164,11 +163,7 @@ impl Observer for SurveyRecorder {
             CommandOrigin::Client(address) => {
                 seen.add_of_client(address, name, &args, reach, may_cross)
             }
-            CommandOrigin::Script(script) => {
-                let is_undone =
-                    may_cross && self.regions.root().machine().has_level(UNDONE_SCRIPTS);
-                seen.add_of_script(script, name, reach, may_cross, is_undone)
-            }
+            CommandOrigin::Script(script) => seen.add_of_script(script, name, reach, may_cross),
         }
     }
 }
@@ -220,15 +215,8 @@ impl SurveyCounts {
         }
     }
 
-    /// With `is_undone`, a script that leaves its hash tag runs again at the coordinator.
-    fn add_of_script(
-        &mut self,
-        script: &[&[u8]],
-        name: &str,
-        reach: Reach,
-        may_cross: bool,
-        is_undone: bool,
-    ) {
+    /// With `may_cross`, a script that leaves its hash tag runs again at the coordinator.
+    fn add_of_script(&mut self, script: &[&[u8]], name: &str, reach: Reach, may_cross: bool) {
         let Some(call) = Call::find(script) else {
             return;
         };
@@ -236,14 +224,14 @@ impl SurveyCounts {
         let crosses = may_cross && !state_machine::have_one_hash_tag(call.keys());
         let effect = match reach.atomic() {
             Reach::Slot(slot) if !crosses && call.keys().all(|key| slot_of(key) != slot) => {
-                Some(if is_undone {
+                Some(if may_cross {
                     Effect::CrossesRegions
                 } else {
                     Effect::UndeclaredKey
                 })
             }
             Reach::Across(_) if crosses => None,
-            atomic => effect_of(reach, atomic, is_undone),
+            atomic => effect_of(reach, atomic, may_cross),
         };
         let Some(effect) = effect else {
             return;

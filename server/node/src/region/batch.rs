@@ -5,8 +5,8 @@ use commands::spec::Flags;
 use keyspace::rdb;
 use raftstore::{Error, Result};
 use state_machine::{Call, framing, transaction};
-use storage::level::{self, Level};
-use storage::proto::command::{Lack, RaftCmdResponse, Request};
+use storage::level::Level;
+use storage::proto::command::{RaftCmdResponse, Request};
 
 /// The most bytes of commands in a batch; the next command starts another. This bounds the duration of one entry, and of one exclusive
 /// lock.
@@ -14,9 +14,6 @@ pub const MAX_BATCH_BYTES: usize = 256 << 10;
 
 /// At this many bytes of replies, a batch that `may_stop_early` runs no further reads. Its client must receive these replies first.
 pub const ENOUGH_REPLY_BYTES: usize = 2 << 20;
-
-/// The end of a leader's refusal of a command that its version does not know.
-pub const NO_DATA_COMMAND: &str = " is not a data command";
 
 /// Commands of one connection in one database, in order.
 #[derive(Clone, Debug)]
@@ -87,7 +84,7 @@ impl BatchProperties {
         };
         for args in framing::iter(&request.commands) {
             let args = args.map_err(|error| error.to_string())?;
-            let unknown = || format!("{}{NO_DATA_COMMAND}", String::from_utf8_lossy(args[0]));
+            let unknown = || format!("{} is not a data command", String::from_utf8_lossy(args[0]));
             properties.add(Call::find(&args).ok_or_else(unknown)?);
         }
         Ok(properties)
@@ -178,16 +175,9 @@ impl CommandBatch {
     pub fn only(&self, args: &[&[u8]]) -> Self {
         let (mut commands, request) = (BytesMut::new(), &self.request);
         framing::push(&mut commands, args);
-        let needs_level = match Call::find(args) {
-            Some(call) if call.runs_script() && request.lack() == Lack::Replicas => {
-                level::SAFEGUARDS
-            }
-            Some(call) if request.databases > 0 && may_name_database(call) => level::SAFEGUARDS,
-            _ => needs_level(args),
-        };
         Self::own(Request {
             commands: commands.freeze(),
-            needs_level: needs_level.0,
+            needs_level: needs_level(args).0,
             // It may have come to the coordinator only together with the other commands.
             crosses_regions: false,
             ..request.clone()
@@ -210,7 +200,7 @@ pub fn first_command(commands: &[u8]) -> framing::Arguments<'_> {
 
 /// The level that a command needs: see [`storage::level`].
 pub fn needs_level(args: &[&[u8]]) -> Level {
-    Call::find(args).map_or(level::FIRST, |call| call.command.needs_level(args))
+    Call::find(args).map_or(Level::default(), |call| call.command.needs_level(args))
 }
 
 /// Whether a command may name a database other than its own.

@@ -21,7 +21,6 @@ use keyspace::dataset::{CacheStatus, Dataset, NodeLimits, Resource};
 use os::logging::Recurring;
 use state_machine::{Eviction, Evictor};
 use storage::ids::LogIndex;
-use storage::level::SETTINGS;
 use storage::proto::remote::Excess;
 
 use super::Region;
@@ -183,11 +182,6 @@ impl Region {
             dataset.set_limits(wanted);
             self.machine.pressure().check(&dataset);
         }
-    }
-
-    /// Whether the log can say that the data is a cache.
-    pub fn may_declare_cache(&self) -> bool {
-        self.machine.has_level(SETTINGS)
     }
 
     /// Wakes eviction, because the limit or the policy may have changed.

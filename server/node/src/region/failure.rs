@@ -58,6 +58,12 @@ pub(super) const INDEXES_ARE_FULL: &str = "OOM command not allowed when search i
 /// The error for a write that would add more to the search indexes than fits.
 pub(super) const TOO_LARGE_TO_INDEX: &str = "OOM command not allowed because its values may take more memory in the search indexes than 'maxmemory' or 'command-max-memory' allows. Shorten them, or index them in fewer fields or indexes";
 
+/// Why a node serves no data below [`storage::level::PREVIOUS`], and what to do.
+pub const BELOW_FLOOR: [&str; 2] = [
+    "This node serves no data until all nodes are upgraded, because the cluster is from before 0.13.0.",
+    "Restart the other nodes with this version, and remove a lost node with RAFT.NODE REMOVE.",
+];
+
 /// Refusals that are final.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
@@ -65,6 +71,8 @@ pub enum Refusal {
     NoLeader(Duration),
     /// This node was removed from the cluster.
     NoMember,
+    /// See [`BELOW_FLOOR`].
+    BelowFloor,
     /// The disk is nearly full.
     DiskFull,
     /// Memory is full at the leader, and nothing may be deleted.
@@ -253,6 +261,7 @@ pub fn text(failure: &Failure) -> String {
         Failure::Refused(Refusal::NoMember) => {
             "CLUSTERDOWN This node is no longer a member of the cluster: it was removed. Connect to another node".to_owned()
         }
+        Failure::Refused(Refusal::BelowFloor) => format!("LOADING {}", BELOW_FLOOR.join(" ")),
         Failure::Refused(Refusal::DiskFull) => CommandError::DISK_FULL.to_string(),
         Failure::Refused(Refusal::OutOfMemory) => CommandError::OUT_OF_MEMORY.to_string(),
         Failure::Refused(Refusal::AboveMaxdisk) => CommandError::ABOVE_MAXDISK.to_string(),

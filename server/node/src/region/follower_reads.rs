@@ -132,7 +132,7 @@ impl Region {
             && self.backoff.is_over(monotonic_ns())
             && self
                 .machine
-                .has_level(Level(request.needs_level).max(level::FOLLOWER_READS))
+                .has_level(Level(request.needs_level).max(level::PREVIOUS))
     }
 
     /// Answers reads from this follower's memory. `None` if they must go to the leader. Needs a `LocalSet`.

@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use state_machine::Call;
 use state_machine::preparation::{self, Prepared, Sources};
-use storage::level::EARLY_DELIVERIES;
 use storage::proto::command::{Request, RequestHeader};
 use tokio::runtime::Handle;
 use tokio::sync::OwnedMutexGuard;
@@ -129,10 +128,7 @@ pub(super) async fn prepare(replica: &impl Replica, request: &Request) -> Option
         random: seed,
         ..
     } = replica.reader(request, OnDisk::REFUSED);
-    let began_ms = match reservation.is_some() && replica.machine().level() >= EARLY_DELIVERIES {
-        true => now_ms,
-        false => 0,
-    };
+    let began_ms = if reservation.is_some() { now_ms } else { 0 };
     let mut prepared = None;
     if reservation.is_some() || preparation::has_large_payload(request) {
         let request = Request {

@@ -13,7 +13,6 @@ use commands::search::growth;
 use keyspace::dataset::{Dataset, UnreadKey};
 use raftstore::{Error, HELD_TOO_LONG, LONGEST_WAIT_FOR_HOLD, Result};
 use state_machine::{Call, Machine, Ran};
-use storage::level::SCRIPT_WORK;
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{Lack, Request, RequestHeader};
 use storage::shard::commit::step_of;
@@ -142,12 +141,7 @@ impl Obstacle {
                         machine.most_indexed_fields(),
                     )
             }
-            // Below that level, an entry cannot leave out a script that was killed.
-            Self::UntriedScripts => {
-                properties.runs_script
-                    && request.transaction.is_some()
-                    && machine.level() >= SCRIPT_WORK
-            }
+            Self::UntriedScripts => properties.runs_script && request.transaction.is_some(),
             Self::LongWrite => long_writes::may_wait(replica, request),
             // Only a try finds these.
             Self::ColdCollection(_)

@@ -20,7 +20,6 @@ use parking_lot::RwLockReadGuard;
 use resp::Writer;
 use search::{Document, Error, Source, SynonymGroup, Words};
 use state_machine::{Call, framing};
-use storage::level::SEARCH_PAGES;
 use storage::proto::command::Request;
 
 use super::batch::first_command;
@@ -246,7 +245,6 @@ impl<'s> Search<'s> {
         drop(view);
         let source = &mut Unlocked {
             search: self,
-            has_old_nodes: dataset.level() < SEARCH_PAGES,
             lexicon,
             change: index.last_change(),
             max_bytes: dataset.limits().command_max_bytes,
@@ -285,7 +283,6 @@ struct Unlocked<'u> {
     /// When the search becomes a long one. `None` once it has released the index's lock.
     long_from: Option<Instant>,
     is_guest: bool,
-    has_old_nodes: bool,
     hold: Option<Hold<'u>>,
     now_ms: u64,
     max_bytes: usize,
@@ -379,10 +376,6 @@ impl Source for Unlocked<'_> {
 
     fn dictionary(&self, name: &[u8]) -> Option<Words> {
         self.lexicon.dictionary(name)
-    }
-
-    fn has_old_nodes(&self) -> bool {
-        self.has_old_nodes
     }
 
     fn spend(&mut self, _: u64) -> search::Result {

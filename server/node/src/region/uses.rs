@@ -30,12 +30,10 @@ use os::logging::Recurring;
 use parking_lot::Mutex;
 use state_machine::framing;
 use storage::ids::{DB_COUNT, DbIndex};
-use storage::level::SHARED_FREQUENCIES;
-use storage::proto::command::Request;
 use tokio::sync::Notify;
 
 use super::Region;
-use crate::rpc::marks::REPORT_USES;
+use crate::rpc::remote::report_uses;
 
 /// How long uses are gathered. The time of a key's last use is kept in seconds.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -65,7 +63,7 @@ const KEY_BYTES: usize = 32;
 /// Keys that are counted under one acquisition of the shared lock.
 const KEYS_PER_LOCK: usize = 256;
 
-/// The first command of a request. It is no data command, so an older version refuses the request.
+/// The first command of a request.
 const USES: &[u8] = b"uses";
 
 /// The same for the leader's counters.
@@ -172,7 +170,7 @@ pub(super) async fn serve(region: Arc<Region>) {
         let asks_policy = !may_evict && !region.shard().slots().is_empty();
         match other {
             Some(leader) if asks_policy || !gathered.times.is_empty() => {
-                let report = REPORT_USES.with(request(&region, USES, &gathered.times));
+                let report = report_uses(region.id(), commands(USES, &gathered.times));
                 let sent = report.call(&region.store, leader);
                 if let Ok(Ok(evicts)) = tokio::time::timeout(TIMEOUT, sent).await {
                     leader_evicts = evicts;
@@ -204,7 +202,6 @@ fn shares_frequencies(region: &Region) -> bool {
     config.maxmemory_policy.is_lfu()
         && config.maxdisk_bytes == 0
         && region.store.transport().is_some()
-        && region.machine.has_level(SHARED_FREQUENCIES)
 }
 
 /// Sends the present counters of these keys to the followers.
@@ -228,11 +225,8 @@ async fn share_frequencies(region: &Arc<Region>, keys: Counts) {
         }
         counters
     });
-    let report = REPORT_USES.with(request(
-        region,
-        FREQUENCIES,
-        &read.await.unwrap_or_default(),
-    ));
+    let counters = read.await.unwrap_or_default();
+    let report = report_uses(region.id(), commands(FREQUENCIES, &counters));
     let (status, own) = (region.status(), &region.store);
     let followers = status
         .peers
@@ -240,18 +234,6 @@ async fn share_frequencies(region: &Arc<Region>, keys: Counts) {
         .filter(|it| it.active && it.voter && it.store != own.id);
     let followers = Vec::from_iter(followers.map(|it| it.store));
     report.call_each(own, &followers, Some(TIMEOUT)).await;
-}
-
-fn request(region: &Region, kind: &[u8], counts: &Counts) -> Request {
-    Request {
-        commands: commands(kind, counts),
-        region: if region.is_sharded() {
-            region.id().get()
-        } else {
-            0
-        },
-        ..Request::default()
-    }
 }
 
 /// `kind`, then one command for each key: its database, its number as `u16` in little endian, and its name.
@@ -276,8 +258,8 @@ fn decode(args: framing::Arguments<'_>) -> Option<(DbIndex, &[u8], u16)> {
 
 impl Region {
     /// Counts the uses that another node sends, or takes over its counters. Returns whether this node wants more.
-    pub async fn count_uses(self: Arc<Self>, request: Request) -> bool {
-        count(&self, request.commands).await;
+    pub async fn count_uses(self: Arc<Self>, batch: Bytes) -> bool {
+        count(&self, batch).await;
         evicts(&self)
     }
 }
@@ -322,19 +304,9 @@ async fn count(region: &Arc<Region>, commands: Bytes) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::region::batch::BatchProperties;
 
     fn key(name: &[u8]) -> UsedKey {
         (DbIndex(0), name.into())
-    }
-
-    #[test]
-    fn an_older_version_refuses_reports_of_key_accesses() {
-        let request = Request {
-            commands: commands(USES, &Counts::new()),
-            ..Request::default()
-        };
-        assert!(BatchProperties::of(&request).is_err());
     }
 
     #[test]

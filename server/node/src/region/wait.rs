@@ -10,15 +10,13 @@ use raftstore::clock::monotonic_ns;
 use raftstore::{Error, Proposal};
 use state_machine::waits::{self, Pop, WaitHandle, Waited};
 use storage::ids::StoreId;
-use storage::level::WAITS;
 use storage::proto::command::{Origin, RaftCmdResponse, Request, RequestHeader, Waiting};
 use tokio::time::{Instant, sleep_until, timeout};
-use transport::{ForwardError, ForwardReply};
+use transport::ForwardError;
 
 use super::batch::{BatchProperties, CommandBatch, response_of};
 use super::failure::{AGAIN, Failure};
 use super::{Region, ResponseFuture, gather, header_of, obstacle};
-use crate::rpc::marks::GIVE_UP;
 use crate::store::unreadable;
 
 /// The longest wait for another node's client to leave the queue.
@@ -132,7 +130,6 @@ impl Region {
     ) -> Result<ControlFlow<Option<RaftCmdResponse>, (WaitHandle, bool)>, Failure> {
         let header = header_of(&mut request);
         obstacle::until_released(self, &request).await?;
-        let is_refused = self.machine.level() < WAITS;
         let entered = {
             let dataset = self.memory();
             if !dataset.shard().accepts(&request) {
@@ -144,8 +141,7 @@ impl Region {
             let ready = waits::ready(&dataset, self.store.time.now_ms(), &request)
                 .unwrap_or_else(unreadable);
             // Only a newly arrived client gets an error. And a read needs no log entry.
-            let runs_now = is_refused
-                || (ready == Ready::Wrong && !wait.goes_on)
+            let runs_now = (ready == Ready::Wrong && !wait.goes_on)
                 || (ready != Ready::Nothing && !properties.writes);
             if request.only_looks && (runs_now || ready == Ready::Something) {
                 return Ok(Break(Some(RaftCmdResponse::default())));
@@ -169,7 +165,7 @@ impl Region {
                 properties,
             };
             let response = Box::pin(self.run_now(batch, header)).await?;
-            // If nothing was found, another client was faster, or the level has just risen.
+            // If nothing was found, another client was faster.
             let found = !waits::is_nothing(&response.replies);
             return found.then_some(Break(Some(response))).ok_or(AGAIN);
         };
@@ -180,17 +176,10 @@ impl Region {
         Ok(Continue((waiting, at_once)))
     }
 
-    /// Removes another node's client from the queue, and calls `reply` when it has left.
-    pub fn dismiss(&self, origin: Origin, reply: ForwardReply) {
-        let waits = Arc::clone(self.machine.waits());
-        // Runs after the requests that have already arrived, which enter the queue on the same thread.
-        self.store.background.spawn(async move {
-            let gone = timeout(DISMISSAL_LIMIT, waits.dismiss(&origin)).await;
-            reply(
-                gone.map(|()| GIVE_UP.respond(()))
-                    .map_err(|_| ForwardError::Busy),
-            );
-        });
+    /// Removes another node's client from the queue. Ready when it has left.
+    pub async fn dismiss(&self, origin: Origin) -> Result<(), ForwardError> {
+        let gone = timeout(DISMISSAL_LIMIT, self.machine.waits().dismiss(&origin)).await;
+        gone.map_err(|_| ForwardError::Busy)
     }
 
     /// Ends the waits of another node's clients: an element that was popped for them now might never arrive.

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use os::mailbox::{Mailbox, ReplyReceiver};
 use prost::Message;
 use raftstore::{Error, Proposal, Result};
-use storage::level::{KEPT_DEFINITIONS, MAXDISK};
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{Lack, RaftCmdResponse, Request, RequestHeader};
 use storage::shard::commit::step_of;
@@ -159,8 +158,7 @@ impl Region {
         } else if properties.changes_definitions
             || (properties.displaces_indexes && self.machine.has_indexes())
         {
-            request.changes_definitions =
-                self.store.config.load().memory_only && self.machine.has_level(KEPT_DEFINITIONS);
+            request.changes_definitions = self.store.config.load().memory_only;
         }
         self.note_lack(properties, request);
     }
@@ -180,7 +178,6 @@ impl Region {
         }
         match self.lack() {
             Lack::Nothing => {}
-            Lack::Maxdisk if self.level() < MAXDISK => request.set_lack(Lack::Disk),
             lack => request.set_lack(lack),
         }
     }

@@ -10,9 +10,9 @@ use base::session::Reads;
 use futures_util::future::{BoxFuture, OptionFuture};
 use raftstore::Status;
 use raftstore::clock::monotonic_ns;
+use state_machine::RequestKind;
 use state_machine::{Call, framing};
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
-use storage::level::{CROSS_REGION, UNDONE_SCRIPTS};
 use storage::proto::command::Request;
 use storage::proto::shard::Owner;
 use storage::proto::store::Pause;
@@ -71,7 +71,7 @@ impl NodeView for Regions {
     }
 
     fn may_cross_regions(&self) -> bool {
-        !self.store.cluster_enabled && !self.root.has_primary() && self.root.level() >= CROSS_REGION
+        !self.store.cluster_enabled && !self.root.has_primary()
     }
 
     fn may_stray(&self, script: Call<'_>) -> bool {
@@ -79,7 +79,7 @@ impl NodeView for Regions {
     }
 
     fn may_be_undone(&self, script: Call<'_>) -> bool {
-        self.root.level() >= UNDONE_SCRIPTS && self.is_in_doubt(script)
+        self.is_in_doubt(script)
     }
 
     fn note_script_run(&self, script: Call<'_>, was_undone: bool) {
@@ -166,9 +166,13 @@ impl Regions {
         if region != FIRST_REGION {
             request.region = region.get();
         }
+        let needs_floor = RequestKind::of(&request).needs_floor();
         let (batch, to) = (CommandBatch::admin(request), Destination::Region(region));
         let mut sender = Sender::new(Cow::Owned(batch), Purpose::Internal, to, self);
         Box::pin(async move {
+            if needs_floor {
+                self.until_floor().await?;
+            }
             let mut event = Event::Ready;
             loop {
                 event = match sender.handle(event, self) {

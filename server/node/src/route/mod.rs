@@ -12,6 +12,7 @@
 //! | `broadcast`, [`flush`] | commands about all keys |
 //! | `search` | searches over several Regions; their cursors |
 //! | `catalog`, `shard_commands` | users, functions and scripts for all Regions; shard commands |
+//! | `levels` | waits for a feature level |
 //! | `memory_only` | the state of `memory-only` over all replicas of this node |
 //! | `share` | the slots that this node answers for, to clients of Redis Cluster |
 //! | `serve` | the leader's end: batches that another node forwards |
@@ -23,6 +24,7 @@ mod catalog;
 pub mod coordinator;
 mod driver;
 pub mod flush;
+mod levels;
 mod memory_only;
 mod order;
 mod remote;
@@ -52,7 +54,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::{LocalBoxFuture, join_all};
 use state_machine::{RequestKind, framing};
 use storage::ids::{FIRST_REGION, StoreId};
-use storage::level::Level;
+use storage::level::{Level, PREVIOUS};
 use storage::proto::command::{RaftCmdResponse, Request};
 
 use crate::region::batch::{CommandBatch, response_of};
@@ -267,28 +269,6 @@ impl Regions {
         }
     }
 
-    /// Ensures that all members support `level`, for a feature such as transactions. Until then, the refusal names the nodes that lag.
-    pub async fn require(&self, level: Level, what: &str) -> Result<(), Failure> {
-        if self.root.level() >= level {
-            return Ok(());
-        }
-        // An empty transaction: the leader logs it, or returns the reason why not.
-        let request = Request {
-            needs_level: level.0,
-            transaction: Some(Box::default()),
-            ..Request::default()
-        };
-        self.log(request).await?;
-        self.catch_up_in(&self.root).await?;
-        if self.root.level() >= level {
-            return Ok(());
-        }
-        // A leader of the first release has run it as a batch without commands.
-        Err(Failure::Refused(Refusal::Remote(format!(
-            "{what} need a version that the leader does not run yet: update all nodes"
-        ))))
-    }
-
     /// Runs the commands of a batch one after the other; each gets its own outcome.
     async fn run_each(&self, batch: &CommandBatch) -> Bytes {
         let mut replies = BytesMut::new();
@@ -319,7 +299,7 @@ fn ok_if_ended(result: Result<(), Failure>) -> Result<(), Failure> {
 fn is_of_some_commands(refusal: &Refusal, batch: &CommandBatch) -> bool {
     let is_divisible = batch.has_several() && batch.request.transaction.is_none();
     match refusal {
-        Refusal::Remote(_) => is_divisible && batch.request.needs_level > 0,
+        Refusal::Remote(_) => is_divisible && Level(batch.request.needs_level) > PREVIOUS,
         _ => is_divisible && refusal.is_for_lack_of_room(),
     }
 }

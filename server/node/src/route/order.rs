@@ -13,7 +13,6 @@
 
 use state_machine::{Call, Reach, framing};
 use storage::ids::{LogIndex, RegionId, Slot};
-use storage::level::TRANSACTIONS;
 use storage::proto::command::{Transaction, WatchedKey};
 use storage::shard::commit::COORDINATOR_SLOT;
 use storage::shard::{Owners, slot_of};
@@ -146,7 +145,6 @@ pub(super) fn add_check(batch: &mut CommandBatch, owners: &Owners, since: LogInd
         next: (1..batch.properties.commands as u32).collect(),
         ..Transaction::default()
     }));
-    request.needs_level = request.needs_level.max(TRANSACTIONS.0);
 }
 
 /// Whether the replies to a [checked](add_check) part say that a key may have changed.

@@ -11,14 +11,13 @@ use bytes::{Bytes, BytesMut};
 use commands::error::CommandResult;
 use commands::script::Kept;
 use resp::Writer;
-use state_machine::framing;
-use storage::proto::command::Request;
 use tokio::time::timeout;
 
 use super::{Regions, Target};
 use crate::region::Region;
-use crate::rpc;
-use crate::rpc::marks::RUNNING_SCRIPT;
+use crate::rpc::remote::ask_about_script;
+use storage::ids::FIRST_REGION;
+use storage::proto::remote::ScriptQuery;
 
 /// The timeout for asking a leader. After it, this node answers by itself.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -47,14 +46,14 @@ impl Regions {
 
     /// Answers SCRIPT KILL and related commands: locally if a script runs here, else through the leader that runs one.
     pub async fn ask_about_script(&self, protocol: u32, args: &[&[u8]]) -> BytesMut {
-        let mut request = rpc::commands(&[args]);
-        request.protocol = protocol;
+        let args = args.iter().copied().map(Bytes::copy_from_slice).collect();
+        let query = ScriptQuery { args, protocol };
         if let Some(region) = self.with_long_script() {
-            return answer_here(&region, &request);
+            return answer_here(&region, &query);
         }
-        let without_script = answer_here(&self.root, &request);
+        let without_script = answer_here(&self.root, &query);
         let leaders: BTreeSet<_> = self.targets().iter().filter_map(Target::leader).collect();
-        let question = RUNNING_SCRIPT.with(request);
+        let question = ask_about_script(FIRST_REGION, query);
         for leader in leaders {
             if leader != self.store.id
                 && let Ok(Ok(reply)) = timeout(TIMEOUT, question.call(&self.store, leader)).await
@@ -67,22 +66,18 @@ impl Regions {
     }
 
     /// Answers SCRIPT KILL and related commands for another node's client. It may wait for the lock.
-    pub fn serve_script_question(&self, request: &Request) -> Bytes {
+    pub fn serve_script_question(&self, query: &ScriptQuery) -> Bytes {
         let region = self.with_long_script();
-        answer_here(region.as_ref().unwrap_or(&self.root), request).freeze()
+        answer_here(region.as_ref().unwrap_or(&self.root), query).freeze()
     }
 }
 
 /// Answers SCRIPT KILL and related commands from this node's state.
-fn answer_here(region: &Region, request: &Request) -> BytesMut {
+fn answer_here(region: &Region, query: &ScriptQuery) -> BytesMut {
     let mut reply = BytesMut::new();
-    let mut out = Writer::new(&mut reply, state_machine::protocol(request.protocol));
-    let args = framing::iter(&request.commands).next();
-    let Some(Ok(args)) = args else {
-        return reply;
-    };
+    let mut out = Writer::new(&mut reply, state_machine::protocol(query.protocol));
     let is = |at: usize, word: &str| {
-        let arg = args.get(at);
+        let arg = query.args.get(at);
         arg.is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
     };
     if is(1, "stats") {

@@ -3,14 +3,13 @@
 //! Nothing here blocks, because heartbeats wait for this thread. A request is never forwarded a second time.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use raftstore::Proposal;
 use raftstore::clock::monotonic_ns;
 use resp::Writer;
 use state_machine::framing;
-use storage::ids::{RegionId, StoreId};
+use storage::ids::RegionId;
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, Request};
 use transport::{ForwardError, ForwardReply, LinkRoom};
@@ -20,10 +19,6 @@ use super::wait::still_waiting;
 use crate::region::batch::{BatchProperties, CommandBatch};
 use crate::region::failure::{Refusal, to_forward_error};
 use crate::region::{Region, WaitTimes, header_of};
-
-/// How long a write is held back during a pause, before it is sent again. Attempts that are shorter than the other node's
-/// `election-hold-ms` would count as an election, and make it give up.
-const HOLD_BACK_LIMIT: Duration = Duration::from_secs(5);
 
 /// The refusal of a write whose users were not confirmed. No client sees it: the client's node confirms them, and sends the write again.
 pub(super) const UNCONFIRMED_USERS: &str = "the users may have changed";
@@ -66,18 +61,6 @@ impl Regions {
         };
         if let Some(replies) = self.refuse_if_busy(&request) {
             return reply(Ok(response(replies, db)));
-        }
-        // Hold back the writes of a node that is unaware of a pause, because the pause is not logged.
-        let origin = request.origin.as_ref().filter(|_| properties.writes);
-        if let Some(mode) = origin.and_then(|it| self.store.pause.holds_back(StoreId(it.store_id)))
-        {
-            let store = Arc::clone(&self.store);
-            self.store.background.spawn(async move {
-                // Either way it is sent again.
-                let _ = tokio::time::timeout(HOLD_BACK_LIMIT, store.pause.over(mode)).await;
-                reply(Err(ForwardError::Busy));
-            });
-            return;
         }
         let mut batch = CommandBatch {
             request,

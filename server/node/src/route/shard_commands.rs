@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use prost::Message;
-use storage::ids::{FIRST_REGION, RegionId};
-use storage::level::{CLUSTER_COPIES, FIRST, PLACEMENT, REGION_RECOVERY, SHARDING};
+use storage::ids::RegionId;
 use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::remote::SlotBatch;
 use storage::proto::shard::shard_command::Action;
@@ -22,22 +21,12 @@ const MOST_TRIES: usize = 4;
 
 /// The request for a shard command. The balancer's commands take effect only at this `revision` of the map.
 pub fn shard_request(region: RegionId, action: Action, revision: u64) -> Request {
-    // A Region other than the Root exists only from the sharding level on, and gets its own level by a shard command.
-    let level = match action {
-        // The other shard commands about placement come after this one.
-        Action::Replicas(_) => PLACEMENT,
-        Action::Follow(_) => CLUSTER_COPIES,
-        Action::Recover(_) => REGION_RECOVERY,
-        _ if region == FIRST_REGION => SHARDING,
-        _ => FIRST,
-    };
     Request {
         region: region.get(),
         shard_command: Some(Box::new(ShardCommand {
             action: Some(action),
             revision,
         })),
-        needs_level: level.0,
         takes_long: true,
         ..Request::default()
     }

@@ -30,7 +30,6 @@ use resp::Writer;
 use smallvec::SmallVec;
 use state_machine::{CROSS_SLOT, Reach, framing};
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, Slot};
-use storage::level::CROSS_REGION;
 use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::shard::SlotRange;
 use storage::shard::commit::COORDINATOR_SLOT;
@@ -608,10 +607,7 @@ impl BatchSplit {
             false => self.reach(),
         };
         match reach {
-            Reach::Across(_) if self.is_sharded => {
-                request.crosses_regions = true;
-                request.needs_level = request.needs_level.max(CROSS_REGION.0);
-            }
+            Reach::Across(_) if self.is_sharded => request.crosses_regions = true,
             // The Root runs it as one entry, unless it knows that the cluster is sharded.
             Reach::Across(_) => (request.region, request.slots) = (0, Vec::new()),
             _ if self.step == Step::CheckedReads => {

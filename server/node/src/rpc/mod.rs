@@ -1,24 +1,25 @@
 //! Calls between nodes, about state that is not in the log. Each question carries the type of its answer.
 //!
-//! A [`Method`] is a kind of question. The caller makes an [`Rpc`] of it, and sends that to one node, to several, or to a Region's leader
-//! (`Regions::ask_leader_of`). The other node answers through the same method, so both ends agree on the type.
+//! The caller makes an [`Rpc`], and sends it to one node, to several, or to a Region's leader (`Regions::ask_leader_of`). The other node
+//! gets the question with the [`Method`] that encodes its answer, so both ends agree on the type.
 //!
-//! **A new kind** is a field of the `oneof` in `storage/proto/remote.proto`, and a row in [`remote`]. `Request` gets no further marks.
-//! [`marks`] has the older kinds, whose bytes must stay.
+//! **A new kind** is a field of a `oneof` in `storage/proto/remote.proto`, and a row in [`remote`].
 
 pub mod marks;
 pub mod remote;
 
+use std::marker::PhantomData;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::Bytes;
 use futures_util::future::join_all;
-use state_machine::framing;
-use storage::ids::StoreId;
-use storage::proto::command::{RaftCmdResponse, Request};
+use prost::Message;
+use storage::ids::{RegionId, StoreId};
+use storage::proto::command::{Origin, RaftCmdResponse, Request};
 use tokio::time::{Instant, sleep, sleep_until};
 use transport::ForwardError;
 
+use self::marks::Mark;
 use crate::store::Store;
 
 /// How long a call without a timeout waits for a node that gives no sign of life.
@@ -26,18 +27,6 @@ pub const SILENCE_LIMIT: Duration = Duration::from_millis(1_100);
 
 /// The time between two checks of that node's link, after [`SILENCE_LIMIT`].
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Why a node has not answered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoAnswer {
-    /// It could not be reached, or did not answer in time: it may have got the question, or not.
-    Silent,
-    /// Its version does not know such questions.
-    Older,
-}
-
-/// The answer of one of several nodes.
-pub type Answer<R> = Result<R, NoAnswer>;
 
 /// How a change still reaches a node that does not confirm it.
 #[derive(Clone, Copy)]
@@ -48,61 +37,55 @@ pub enum Fallback {
     Log(Duration),
 }
 
-/// A kind of question, whose answer is an `R`.
-pub struct Method<R> {
-    /// Marks a request as this kind, sent by the given node.
-    mark: fn(&mut Request, StoreId),
-    encode: fn(R) -> RaftCmdResponse,
-    decode: fn(RaftCmdResponse) -> Result<R, ForwardError>,
-}
+/// Encodes the answer to a question.
+pub struct Method<R>(PhantomData<fn(R)>);
 
-impl<R> Method<R> {
-    /// A question of this kind.
-    pub fn with(self, request: Request) -> Rpc<R> {
-        Rpc {
-            method: self,
-            request,
-        }
-    }
-
-    /// Encodes the answer.
+impl<R: Message> Method<R> {
+    /// The response that carries `answer`.
     pub fn respond(&self, answer: R) -> RaftCmdResponse {
-        (self.encode)(answer)
+        RaftCmdResponse {
+            replies: answer.encode_to_vec().into(),
+            ..RaftCmdResponse::default()
+        }
     }
 }
 
 /// A question whose answer is an `R`.
 pub struct Rpc<R> {
-    method: Method<R>,
-    request: Request,
+    region: RegionId,
+    /// An encoded `Question`.
+    question: Bytes,
+    answer: PhantomData<fn() -> R>,
 }
 
-impl<R> Rpc<R> {
+impl<R: Message + Default> Rpc<R> {
     /// Asks one node, once. An answer that does not decode counts as a refusal.
     pub async fn call(&self, store: &Store, to: StoreId) -> Result<R, ForwardError> {
         let transport = store.transport().ok_or(ForwardError::NotSent)?;
-        (self.method.decode)(transport.forward(to, self.request(store.id)).await?)
+        let (request, mark) = marks::for_cluster(store, self.request(store.id));
+        decode(transport.forward(to, request).await?, mark)
     }
 
     /// [`Self::call`] on an I/O thread: see [`transport::Transport::forward_gathered`].
     pub async fn call_gathered(&self, store: &Store, to: StoreId) -> Result<R, ForwardError> {
         let transport = store.transport().ok_or(ForwardError::NotSent)?;
-        let response = transport.forward_gathered(to, self.request(store.id));
-        (self.method.decode)(response.await?)
+        let (request, mark) = marks::for_cluster(store, self.request(store.id));
+        decode(transport.forward_gathered(to, request).await?, mark)
     }
 
-    /// Asks these nodes at the same time. A node that exceeds `timeout` counts as silent. Without a timeout, waits for slow but live nodes.
+    /// Asks these nodes at the same time. Without a timeout, waits for slow but live nodes. A node without an answer may have got the
+    /// question, or not.
     pub async fn call_each(
         &self,
         store: &Store,
         to: &[StoreId],
         timeout: Option<Duration>,
-    ) -> Vec<(StoreId, Answer<R>)> {
+    ) -> Vec<(StoreId, Option<R>)> {
         let call = |to| async move {
             tokio::select! {
                 biased;
-                result = self.call(store, to) => (to, result.map_err(NoAnswer::from)),
-                () = until_silent(store, to, timeout) => (to, Err(NoAnswer::Silent)),
+                result = self.call(store, to) => (to, result.ok()),
+                () = until_silent(store, to, timeout) => (to, None),
             }
         };
         join_all(to.iter().copied().map(call)).await
@@ -113,47 +96,44 @@ impl<R> Rpc<R> {
         let (Fallback::Lease(timeout) | Fallback::Log(timeout)) = fallback;
         let deadline = Instant::now() + timeout;
         let answers = self.call_each(store, &store.others(), Some(timeout)).await;
-        if matches!(fallback, Fallback::Lease(_)) && answers.iter().any(|(_, it)| it.is_err()) {
+        if matches!(fallback, Fallback::Lease(_)) && answers.iter().any(|(_, it)| it.is_none()) {
             sleep_until(deadline).await;
         }
     }
 
     /// The request as the node `from` sends it.
-    pub(crate) fn request(&self, from: StoreId) -> Request {
-        let mut request = self.request.clone();
-        (self.method.mark)(&mut request, from);
-        request
+    fn request(&self, from: StoreId) -> Request {
+        let origin = Origin {
+            store_id: from.get(),
+            ..Origin::default()
+        };
+        Request {
+            is_call: true,
+            region: self.region.get(),
+            origin: Some(Box::new(origin)),
+            commands: self.question.clone(),
+            ..Request::default()
+        }
     }
 }
 
-/// Builds a request with these commands. The first must not be a data command, so that a version without the mark refuses it.
-pub fn commands(commands: &[&[&[u8]]]) -> Request {
-    let mut out = BytesMut::new();
-    commands
-        .iter()
-        .for_each(|args| framing::push(&mut out, args));
-    Request {
-        commands: out.freeze(),
-        ..Request::default()
-    }
+fn decode<R: Message + Default>(
+    response: RaftCmdResponse,
+    mark: Option<Mark>,
+) -> Result<R, ForwardError> {
+    let answer = match mark {
+        Some(mark) => mark.typed_answer(response),
+        None => Some(response.replies),
+    };
+    let decoded = answer.and_then(|bytes| R::decode(bytes).ok());
+    decoded.ok_or_else(|| ForwardError::Refused {
+        reason: "its reply is malformed".to_owned(),
+    })
 }
 
 async fn until_silent(store: &Store, to: StoreId, timeout: Option<Duration>) {
     sleep(timeout.unwrap_or(SILENCE_LIMIT)).await;
     while timeout.is_none() && store.transport().is_some_and(|it| !it.is_silent(to)) {
         sleep(CHECK_INTERVAL).await;
-    }
-}
-
-impl From<ForwardError> for NoAnswer {
-    fn from(error: ForwardError) -> Self {
-        match error {
-            ForwardError::NotSent | ForwardError::Unknown | ForwardError::Busy => Self::Silent,
-            // An older version refuses commands that it does not know, for one of these reasons.
-            ForwardError::NotLeader { .. }
-            | ForwardError::Full
-            | ForwardError::OutOfMemory
-            | ForwardError::Refused { .. } => Self::Older,
-        }
     }
 }

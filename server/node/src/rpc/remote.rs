@@ -1,42 +1,46 @@
 //! The questions of `storage/proto/remote.proto`, each with the type of its answer.
 
+use std::marker::PhantomData;
+
 use bytes::Bytes;
 use prost::Message;
 use storage::ids::RegionId;
-use storage::proto::command::Request;
+use storage::proto::command::{Origin, StoreSettings, UsersMessage};
+use storage::proto::remote::node_query::Topic;
 use storage::proto::remote::question::About;
 use storage::proto::remote::remote_snapshot_query::Of;
 use storage::proto::remote::{self as pb, Question};
 use storage::proto::shard::Empty;
+use storage::proto::stats::Report;
 use storage::proto::store::SnapshotHeader;
 
-use super::{Method, Rpc, marks};
+use super::{Method, Rpc};
 
 /// Makes a function for the caller from each row, and a variant for the node that answers. The variant holds the [`Method`] that encodes
-/// the answer. The field after `..` is a nested `oneof`.
+/// the answer. A field after `..` is a nested `oneof`.
 macro_rules! questions {
     ($name:ident from $oneof:ident in $wrap:expr, {
-        $($field:ident => $function:ident($query:ty) -> $answer:ty,)* $(..$nested:ident)?
+        $($field:ident => $function:ident($query:ty) -> $answer:ty,)* $(..$nested:ident,)*
     }) => {
         /// A question that has arrived.
         #[expect(missing_docs, reason = "remote.proto describes each")]
         pub enum $name {
             $($field($query, Method<$answer>),)*
-            $($nested(pb::$nested),)?
+            $($nested(pb::$nested),)*
         }
 
         impl From<$oneof> for $name {
             fn from(question: $oneof) -> Self {
                 match question {
-                    $($oneof::$field(query) => Self::$field(query, marks::protobuf()),)*
-                    $($oneof::$nested(nested) => Self::$nested(nested),)?
+                    $($oneof::$field(query) => Self::$field(query, Method(PhantomData)),)*
+                    $($oneof::$nested(nested) => Self::$nested(nested),)*
                 }
             }
         }
 
         $(#[doc = concat!("Asks [`", stringify!($oneof), "::", stringify!($field), "`].")]
         pub fn $function(region: RegionId, query: $query) -> Rpc<$answer> {
-            marks::protobuf().with(request(region, $wrap($oneof::$field(query))))
+            rpc(region, $wrap($oneof::$field(query)))
         })*
     };
 }
@@ -58,7 +62,21 @@ questions!(RegionCall from About in std::convert::identity, {
     ReplicaState => get_replica_state(Empty) -> pb::ReplicaState,
     ReadIndex => get_read_index(Empty) -> pb::ReadIndex,
     HeldQueries => read_held(pb::HeldQueries) -> pb::HeldPages,
-    ..RemoteSnapshotQuery
+    ..RemoteSnapshotQuery,
+    ..NodeQuery,
+});
+
+questions!(NodeCall from Topic in |topic| About::NodeQuery(pb::NodeQuery { topic: Some(topic) }), {
+    Users => sync_users(UsersMessage) -> pb::UsersAnswer,
+    Settings => get_settings(pb::SettingsQuery) -> StoreSettings,
+    Report => get_report(pb::ReportQuery) -> Report,
+    PubSub => run_pubsub(Bytes) -> pb::Numbers,
+    ChannelNames => get_channel_names(pb::NamesQuery) -> pb::Names,
+    Clients => run_on_clients(pb::ClientsQuery) -> pb::Numbers,
+    ClientList => list_clients(pb::ClientsQuery) -> String,
+    Uses => report_uses(Bytes) -> bool,
+    RunningScript => ask_about_script(pb::ScriptQuery) -> Bytes,
+    GiveUp => give_up(Origin) -> (),
 });
 
 questions!(BackupCall from Of in |of| About::RemoteSnapshotQuery(pb::RemoteSnapshotQuery { of: Some(of) }), {
@@ -77,10 +95,10 @@ impl RegionCall {
     }
 }
 
-fn request(region: RegionId, about: About) -> Request {
-    Request {
-        region: region.get(),
-        commands: Question { about: Some(about) }.encode_to_vec().into(),
-        ..Request::default()
+fn rpc<R>(region: RegionId, about: About) -> Rpc<R> {
+    Rpc {
+        region,
+        question: Question { about: Some(about) }.encode_to_vec().into(),
+        answer: PhantomData,
     }
 }

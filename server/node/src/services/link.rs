@@ -163,7 +163,7 @@ fn together(links: &[Primary]) -> Option<Primary> {
 /// Why a link is stopped.
 pub fn cause_of_stop(primary: &Primary) -> String {
     match primary.error.as_str() {
-        // A leader of an older version continues after a failed command, and records no error.
+        // The logs of the first releases continue after a failed command, and record no error.
         "" => format!(
             "{} commands of the primary have failed here; the leader's log names them",
             primary.failed_commands

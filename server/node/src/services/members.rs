@@ -3,7 +3,7 @@
 //! Redirects, CLUSTER, ROLE, INFO and the Sentinel port all get these facts from here.
 //!
 //! The leader decides which nodes are lost, and reports that in its heartbeats (`raftstore::peer::membership::live_members`). A node without a leader,
-//! or with a leader of an older version, goes by its own links.
+//! goes by its own links.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -5,7 +5,7 @@
 //! An older version stores every setting alike, but adopts only those that it knows as cluster-wide. The comparison shows that.
 //!
 //! **A comparison** is made by each node: it asks the others for their values ([`compare`]). Only the last round counts, so a node that is
-//! silent, behind or of an older version shows no difference. A node with new values says so when it asks, and the others ask in return. So
+//! silent or behind shows no difference. A node with new values says so when it asks, and the others ask in return. So
 //! while nothing changes, rounds can be rare.
 
 use std::collections::BTreeMap;
@@ -15,26 +15,23 @@ use std::time::Duration;
 
 use base::config::directives::{self, Directive};
 use base::config::kind::Choice;
-use base::config::{Change, Conflict, backup, key_events, search, series, sharding};
+use base::config::{Change, Conflict, backup};
 use bytes::Buf;
 use commands::error::{CommandError, CommandResult};
-use keyspace::dataset::EvictionPolicy;
 use os::beat;
 use parking_lot::Mutex;
-use state_machine::framing;
 use storage::ids::StoreId;
-use storage::level::{
-    ALL_SETTINGS, IMPORT_MODE, LRM_POLICIES, Level, MAXDISK, PAGED_TYPES, READS_WITHOUT_LEASES,
-    REDIS_8, SEARCH_PAGES, SETTINGS,
-};
+use storage::level::ALL_SETTINGS;
 use storage::proto::command::{Request, SettingChange, StoreSettings};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::{Shared, feeds};
 use crate::region::failure::{self, Failure};
-use crate::rpc::marks::GET_SETTINGS;
-use crate::rpc::{self, Fallback, NoAnswer, Rpc};
+use crate::rpc::remote::get_settings;
+use crate::rpc::{Fallback, Rpc};
+use storage::ids::FIRST_REGION;
+use storage::proto::remote::SettingsQuery;
 
 /// The directive on which all nodes must agree, because it decides whether data is kept.
 pub(super) const POLICY: &str = "maxmemory-policy";
@@ -57,12 +54,6 @@ const MOST_POLLS: usize = 5;
 /// The time between two attempts to adopt the settings while a long script holds the lock.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The only command of a question. Its argument is the version that the node is to adopt first.
-const QUESTION: &[u8] = b"settings";
-
-/// A further argument: the node that asks has new values.
-const CHANGED: &[u8] = b"changed";
-
 /// What this node knows of its own settings and those of the others.
 #[derive(Default)]
 pub struct SettingsComparison {
@@ -80,8 +71,6 @@ pub struct SettingsComparison {
 pub(super) struct ComparisonRound {
     version: u64,
     pub(super) answers: Vec<(StoreId, StoreSettings)>,
-    /// The nodes whose version cannot report its settings.
-    pub(super) older: Vec<StoreId>,
 }
 
 impl SettingsComparison {
@@ -184,9 +173,12 @@ pub async fn unset(shared: &Shared, rows: &[&Directive]) -> Result<(), Failure> 
 /// Changes the settings of the cluster, atomically.
 async fn log(shared: &Shared, mut values: Vec<(&str, Option<String>)>) -> Result<(), Failure> {
     let (regions, root) = (&shared.regions, shared.regions.root());
-    for (name, value) in &values {
-        let level = level_of(name, value.as_deref().unwrap_or_default());
-        regions.require(level, "these settings").await?;
+    if values
+        .iter()
+        .any(|(name, _)| backup::LOCATION.contains(name))
+    {
+        // A node that ignores this setting would write backups to another place.
+        regions.require(ALL_SETTINGS).await?;
     }
     // Also makes sure that a node without a quorum appends nothing, and so can say that nothing has changed.
     regions.catch_up_in(root).await?;
@@ -214,27 +206,10 @@ async fn log(shared: &Shared, mut values: Vec<(&str, Option<String>)>) -> Result
     Ok(())
 }
 
-/// The level from which a directive may have this value as a setting. Below it, a node that ignores the setting would do harm.
-fn level_of(name: &str, value: &str) -> Level {
-    let is_among = |rows: &[Directive]| rows.iter().any(|row| row.name == name);
-    match name {
-        POLICY if EvictionPolicy::parse(value).is_ok_and(EvictionPolicy::is_lrm) => LRM_POLICIES,
-        "maxdisk" => MAXDISK,
-        "import-mode" => IMPORT_MODE,
-        "read-leases" => READS_WITHOUT_LEASES,
-        _ if key_events::needs_redis_8(name, value) => REDIS_8,
-        _ if backup::LOCATION.contains(&name) => ALL_SETTINGS,
-        _ if is_among(search::ROWS) => SEARCH_PAGES,
-        _ if is_among(series::ROWS) => PAGED_TYPES,
-        _ => sharding::level_of(name).unwrap_or(SETTINGS),
-    }
-}
-
 /// Builds the request that logs these changes.
 pub(super) fn request(changes: Vec<SettingChange>) -> Request {
     Request {
         settings: changes,
-        needs_level: SETTINGS.0,
         ..Request::default()
     }
 }
@@ -305,8 +280,13 @@ pub async fn compare(shared: Arc<Shared>) {
 
 /// Asks a node for its values, once it has adopted `version`.
 fn question(version: u64, has_changed: bool) -> Rpc<StoreSettings> {
-    let words = [QUESTION, &version.to_be_bytes(), CHANGED];
-    GET_SETTINGS.with(rpc::commands(&[&words[..2 + usize::from(has_changed)]]))
+    get_settings(
+        FIRST_REGION,
+        SettingsQuery {
+            version,
+            has_changed,
+        },
+    )
 }
 
 /// One round of the comparison.
@@ -318,24 +298,18 @@ async fn ask(shared: &Shared, version: u64, has_changed: bool) -> ComparisonRoun
     let (question, others) = (question(version, has_changed), shared.store.others());
     let answers = question.call_each(&shared.store, &others, Some(TIMEOUT));
     for (store, answer) in answers.await {
-        match answer {
-            Ok(reported) if reported.version == version => round.answers.push((store, reported)),
-            Err(NoAnswer::Older) => round.older.push(store),
-            _ => {}
-        }
+        let reported = answer.filter(|it| it.version == version);
+        round.answers.extend(reported.map(|it| (store, it)));
     }
     round
 }
 
 /// Answers another node.
-pub async fn answer(shared: &Shared, question: &Request) -> StoreSettings {
-    let args = framing::iter(&question.commands).flatten().next();
-    let arg = |at: usize| args.as_ref()?.get(at).copied();
-    let version = arg(1).and_then(|mut it| it.try_get_u64().ok());
-    if arg(2) == Some(CHANGED) {
+pub async fn answer(shared: &Shared, query: SettingsQuery) -> StoreSettings {
+    if query.has_changed {
         shared.settings.is_outdated.store(true, Ordering::Relaxed);
     }
-    shared.settings.until_adopted(version.unwrap_or(0)).await;
+    shared.settings.until_adopted(query.version).await;
     shared.store.config.compared()
 }
 

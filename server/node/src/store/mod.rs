@@ -78,6 +78,8 @@ pub struct Store {
     pub read_leases: ReadLeases,
     /// Whether the data that `self-repair` has moved aside still exists.
     pub has_damaged_data: AtomicBool,
+    /// Whether all members understand every call in its typed form: see [`crate::rpc::marks`].
+    pub sends_typed_calls: AtomicBool,
     /// Tells this cluster from another one with the same `cluster_id`.
     pub cluster_identity: raftstore::SharedIdentity,
     /// Tells the process to stop.

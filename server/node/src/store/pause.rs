@@ -9,12 +9,10 @@
 //! CLIENT PAUSE waits for it. Once CLIENT PAUSE has replied, this node's clients change nothing. To ensure this, a connection first
 //! registers as a writer and then checks for a pause. A pause first takes effect and then checks for writers.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use storage::ids::StoreId;
 use storage::proto::store::Pause as Logged;
 use tokio::sync::watch;
 
@@ -51,8 +49,6 @@ impl PauseMode {
 struct AnnouncedPause {
     mode: PauseMode,
     until: Instant,
-    /// The nodes that do not know of this pause.
-    unnotified: BTreeSet<StoreId>,
 }
 
 #[derive(Debug, Default)]
@@ -101,22 +97,19 @@ fn end_of(length: Duration) -> Instant {
 }
 
 impl ClientPause {
-    /// Begins a pause that this node was notified of, and the `unnotified` nodes were not. Of two pauses, the later end and the stricter mode
+    /// Begins a pause that this node was notified of. Of two pauses, the later end and the stricter mode
     /// count. The sender knew the logged changes up to `version`. If this node knows a newer one, the call does nothing.
-    pub fn begin(&self, mode: PauseMode, length: Duration, unnotified: &[StoreId], version: u64) {
+    pub fn begin(&self, mode: PauseMode, length: Duration, version: u64) {
         let until = end_of(length);
         self.change(|state| {
             if version < state.known.version {
                 return;
             }
-            let both = state.announced.get_or_insert_with(|| AnnouncedPause {
-                mode,
-                until,
-                unnotified: BTreeSet::new(),
-            });
+            let both = state
+                .announced
+                .get_or_insert(AnnouncedPause { mode, until });
             both.mode = both.mode.max(mode);
             both.until = both.until.max(until);
-            both.unnotified.extend(unnotified);
         });
     }
 
@@ -181,14 +174,6 @@ impl ClientPause {
         self.state.borrow().present()
     }
 
-    /// Returns the pause mode for requests that the node `store` forwards, if that node missed the pause; otherwise `None`.
-    pub fn holds_back(&self, store: StoreId) -> Option<PauseMode> {
-        let mode = self.mode()?;
-        let state = self.state.borrow();
-        let is_unnotified = state.announced.as_ref()?.unnotified.contains(&store);
-        is_unnotified.then_some(mode)
-    }
-
     /// Waits until this mode is no longer in force.
     pub async fn over(&self, mode: PauseMode) {
         let mut news = self.state.subscribe();
@@ -211,15 +196,9 @@ impl ClientPause {
     }
 }
 
-/// Begins a pause that this node was notified of: see [`ClientPause::begin`]. Writes that the `unnotified` nodes forward wait, too.
-pub fn begin(
-    store: &Arc<Store>,
-    mode: PauseMode,
-    length: Duration,
-    unnotified: &[StoreId],
-    version: u64,
-) {
-    store.pause.begin(mode, length, unnotified, version);
+/// Begins a pause that this node was notified of: see [`ClientPause::begin`].
+pub fn begin(store: &Arc<Store>, mode: PauseMode, length: Duration, version: u64) {
+    store.pause.begin(mode, length, version);
     stop_expiry(store);
 }
 
@@ -280,32 +259,18 @@ mod tests {
     fn the_later_deadline_and_the_stricter_mode_win() {
         let pause = ClientPause::default();
         assert_eq!(pause.mode(), None);
-        pause.begin(PauseMode::Write, Duration::ZERO, &[], 0);
+        pause.begin(PauseMode::Write, Duration::ZERO, 0);
         assert_eq!(pause.mode(), None, "no time at all");
-        pause.begin(PauseMode::Write, LONG, &[], 0);
+        pause.begin(PauseMode::Write, LONG, 0);
         assert_eq!(pause.mode(), Some(PauseMode::Write));
-        pause.begin(PauseMode::All, Duration::ZERO, &[], 0);
+        pause.begin(PauseMode::All, Duration::ZERO, 0);
         assert_eq!(pause.mode(), Some(PauseMode::All));
-        pause.begin(PauseMode::Write, Duration::from_nanos(1), &[], 0);
+        pause.begin(PauseMode::Write, Duration::from_nanos(1), 0);
         assert_eq!(pause.mode(), Some(PauseMode::All));
         pause.end();
         assert_eq!(pause.mode(), None);
-        pause.begin(PauseMode::Write, Duration::MAX, &[], 0);
+        pause.begin(PauseMode::Write, Duration::MAX, 0);
         assert_eq!(pause.mode(), Some(PauseMode::Write));
-    }
-
-    #[test]
-    fn nodes_that_missed_the_pause_are_blocked() {
-        let pause = ClientPause::default();
-        pause.begin(PauseMode::Write, LONG, &[], 0);
-        assert_eq!(pause.holds_back(StoreId(2)), None, "its own clients wait");
-        pause.begin(PauseMode::Write, LONG, &[StoreId(2)], 0);
-        pause.begin(PauseMode::Write, LONG, &[StoreId(3)], 0);
-        let held = [1, 2, 3].map(|store| pause.holds_back(StoreId(store)).is_some());
-        assert_eq!(held, [false, true, true]);
-        pause.end();
-        pause.begin(PauseMode::All, LONG, &[], 0);
-        assert_eq!(pause.holds_back(StoreId(2)), None);
     }
 
     #[test]
@@ -319,15 +284,15 @@ mod tests {
             pause.learn(&logged, PauseMode::Write, left);
             pause.mode()
         };
-        pause.begin(PauseMode::All, LONG, &[], 0);
+        pause.begin(PauseMode::All, LONG, 0);
         assert_eq!(learn(1, LONG), Some(PauseMode::Write));
         pause.end();
         assert_eq!(pause.mode(), Some(PauseMode::Write), "only the log ends it");
         assert_eq!(learn(3, Duration::ZERO), None);
         assert_eq!(learn(2, LONG), None, "an entry that is executed late");
-        pause.begin(PauseMode::All, LONG, &[], 2);
+        pause.begin(PauseMode::All, LONG, 2);
         assert_eq!(pause.mode(), None, "a word that arrives late");
-        pause.begin(PauseMode::All, LONG, &[], 3);
+        pause.begin(PauseMode::All, LONG, 3);
         assert_eq!(learn(3, Duration::ZERO), Some(PauseMode::All));
     }
 
@@ -336,11 +301,11 @@ mod tests {
         let pause = Arc::new(ClientPause::default());
         pause.over(PauseMode::All).await;
         // By itself.
-        pause.begin(PauseMode::All, Duration::from_millis(2), &[], 0);
+        pause.begin(PauseMode::All, Duration::from_millis(2), 0);
         pause.over(PauseMode::All).await;
         assert_eq!(pause.mode(), None);
         // By command.
-        pause.begin(PauseMode::Write, LONG, &[], 0);
+        pause.begin(PauseMode::Write, LONG, 0);
         pause.over(PauseMode::All).await;
         let waits = tokio::spawn({
             let pause = Arc::clone(&pause);

@@ -6,7 +6,6 @@ use commands::error::{CommandError, CommandResult};
 use commands::spec::{Flags, Group};
 use node::services::clients::{self, ClientCommand, ClientFilter, ClientsCommand};
 use node::services::{AdminCall, AdminCommand, Shared};
-use storage::level::REDIS_8;
 
 use super::ANY_TIME;
 use super::answer::{self, encode};
@@ -21,24 +20,8 @@ pub static SUBCOMMANDS: &[AdminCommand] = &[
 ];
 
 const fn row(name: &'static str, arity: i32) -> AdminCommand {
-    AdminCommand::new(name, arity, Group::Connection, |call| {
-        Box::pin(run_at_level(call))
-    })
-    .flags(ANY_TIME.with(Flags::ADMIN).with(Flags::NOSCRIPT))
-}
-
-/// Valkey's filters wait for their level. An older node would refuse them, and its clients would be missed.
-async fn run_at_level(call: AdminCall) -> CommandResult<BytesMut> {
-    if let ClientCommand::List(filter) | ClientCommand::Kill(filter) =
-        ClientCommand::parse(&call.slices())?
-        && filter.is_of_valkey
-    {
-        call.shared
-            .regions
-            .require(REDIS_8, "these filters")
-            .await?;
-    }
-    run(call).await
+    AdminCommand::new(name, arity, Group::Connection, |call| Box::pin(run(call)))
+        .flags(ANY_TIME.with(Flags::ADMIN).with(Flags::NOSCRIPT))
 }
 
 /// Runs any of these subcommands.
@@ -75,7 +58,7 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
         ClientCommand::Pause(mode, length) => clients::pause(asked, mode, length).await?,
         ClientCommand::Unpause => clients::unpause(asked).await?,
         // Only nodes send these.
-        ClientCommand::HoldBack(..) | ClientCommand::Learn | ClientCommand::Drain => {
+        ClientCommand::Learn | ClientCommand::Drain => {
             return Err(CommandError::SYNTAX);
         }
     }

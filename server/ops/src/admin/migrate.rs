@@ -23,7 +23,6 @@ use os::tls::Tls;
 use resp::{Frame, FrameDecoder};
 use state_machine::framing;
 use storage::ids::Slot;
-use storage::level::TRANSACTIONS;
 use storage::proto::command::Request;
 use storage::shard::slot_of;
 
@@ -151,7 +150,7 @@ impl Migration {
 
     async fn run(mut self, call: &AdminCall) -> CommandResult<&'static str> {
         let shared = &call.shared;
-        shared.regions.require(TRANSACTIONS, "migrations").await?;
+        shared.regions.until_floor().await?;
         for _ in 0..MAX_TRIES {
             let watch = self.watch(call).await?;
             self.read(call).await?;

@@ -14,7 +14,7 @@ use node::health::report::Reports;
 use node::region::failure::Failure;
 use node::services::{AdminCall, AdminCommand, Shared, link};
 use storage::ids::{FIRST_REGION, RegionId};
-use storage::level::{CLUSTER_COPIES, EXACT_LINK, GUARDED_LINK, REPLICATION};
+use storage::level::{GUARDED_LINK, PREVIOUS};
 use storage::proto::command::{PrimaryAction, ReplicationEntry};
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Address, Master, Source};
@@ -58,19 +58,11 @@ pub static COMMANDS: &[AdminCommand] = &[
 /// REPLICAOF host port | NO ONE
 async fn replicaof(call: AdminCall) -> CommandResult<BytesMut> {
     let (shared, entry) = (&call.shared, parse(&call.args[1], &call.args[2])?);
-    shared
-        .regions
-        .require(REPLICATION, "copies of Redis")
-        .await?;
+
     let wanted = entry.reported.clone();
     let stopped = link::primary(shared).filter(Primary::is_stopped);
     let follows = wanted.is_some();
-    if follows && stopped.is_some() && shared.regions.root().level() < EXACT_LINK {
-        return Err(CommandError::reply(
-            "ERR the link is stopped. Until all nodes are updated, a new copy needs REPLICAOF NO ONE first",
-        ));
-    }
-    let mut is_news = link::propose_entry(shared, entry, REPLICATION).await?;
+    let mut is_news = link::propose_entry(shared, entry, PREVIOUS).await?;
     if let Some(Primary { host, port, .. }) = wanted.filter(|_| !is_news) {
         // The log has decided, so RAFT.SHARD ON cannot come in between.
         shared.regions.catch_up_in(shared.regions.root()).await?;
@@ -118,10 +110,7 @@ async fn follow_cluster(shared: &Arc<Shared>, address: Address) -> CommandResult
             "ERR a source may have {most} masters at most"
         )));
     }
-    shared
-        .regions
-        .require(CLUSTER_COPIES, "copies of a Redis Cluster")
-        .await?;
+
     let copy = begin_copy(shared, masters).await?;
     cluster::replace_functions(shared, copy, functions).await.map_err(|error| {
         CommandError::reply(format!("UNCERTAIN the copy has begun, but its functions may come only with the switch: {error:#}"))
@@ -230,11 +219,9 @@ fn parse_address(host: &[u8], port: &[u8]) -> CommandResult<Address> {
 /// RAFT.SWITCH [BACK host port] [TIMEOUT milliseconds] [WRITERS-STOPPED] [SKIP-INDEXES] [SKIP-USERS]
 async fn raft_switch(call: AdminCall) -> CommandResult<BytesMut> {
     let (shared, options) = (&call.shared, parse_switch_options(&call)?);
-    let (level, what) = match options.back_to {
-        Some(_) => (GUARDED_LINK, "switches back"),
-        None => (EXACT_LINK, "switches"),
-    };
-    shared.regions.require(level, what).await?;
+    if options.back_to.is_some() {
+        shared.regions.require(GUARDED_LINK).await?;
+    }
     switch::run(shared, options).await?;
     let _ = timeout(SPREAD_LIMIT, until_all_know(shared)).await;
     answer::ok(&call)

@@ -125,8 +125,8 @@ fn lolwut(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comman
 }
 
 /// MODULE LIST
-fn module_list(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    version::write_modules(call.shared.regions.root().level(), out);
+fn module_list(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    version::write_modules(out);
     Ok(())
 }
 

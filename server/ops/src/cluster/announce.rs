@@ -9,7 +9,6 @@ use std::time::Duration;
 use node::services::Shared;
 use os::beat;
 use storage::ids::FIRST_REGION;
-use storage::level::ANNOUNCED_HOSTS;
 use storage::proto::command::{MemberAction, MemberStep, MembershipChange, RaftMessage, Request};
 use storage::proto::store::StoreAddress;
 
@@ -75,7 +74,7 @@ fn unknown_address(shared: &Shared) -> Option<StoreAddress> {
         });
     own.announced = settings
         .announced(&own.host)
-        .filter(|_| root.level() >= ANNOUNCED_HOSTS);
+        .filter(|_| !shared.regions.is_below_floor());
     let ports = [known.port, known.tls_port, known.bus_port].map(u32::from);
     let same = (&known.host, &known.announced) == (&own.host, &own.announced)
         && ports == [own.port, own.tls_port, own.bus_port];

@@ -251,17 +251,10 @@ fn add(
     own: &str,
 ) -> Result<Frame, JoinError> {
     let id = id.to_string();
-    let ask = ["RAFT.NODE", "ADD", &id, own];
     with_each_secret(settings, |secret| {
         let proof = joining::prove(secret, own);
         let proof = proof.map_err(|error| JoinError::ForGood(error.into()))?;
-        match call(member, &[&ask[..], &["PROOF", &proof]].concat()) {
-            // An old member does not know PROOF.
-            Err(JoinError::ForGood(error)) if error.to_string().contains("syntax error") => {
-                call(member, &ask)
-            }
-            reply => reply,
-        }
+        call(member, &["RAFT.NODE", "ADD", &id, own, "PROOF", &proof])
     })
 }
 

@@ -11,7 +11,6 @@ use node::services::Shared;
 use node::store::unreadable;
 use raftstore::{Member, Members, Status};
 use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, StoreId};
-use storage::level::PLACEMENT;
 use storage::proto::remote::SlotBatch;
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, HeavySlots, Map, Move, MoveReplica, Placement, Reason};
@@ -59,7 +58,7 @@ pub(super) async fn run(shared: &Arc<Shared>) -> ! {
             continue;
         }
         let is_new = ![0, map.replicas].contains(&settings.shard_replicas);
-        if map.is_wanted && is_new && map.source.is_none() && root.level() >= PLACEMENT {
+        if map.is_wanted && is_new && map.source.is_none() {
             let _ = log(shared, &shard, Action::Replicas(settings.shard_replicas)).await;
             continue;
         }
@@ -107,8 +106,7 @@ pub(super) async fn run(shared: &Arc<Shared>) -> ! {
 }
 
 async fn change_voters(root: &Region, status: &Status, nodes: &NodeInfos, most: usize) {
-    if let Some((action, store)) =
-        voters::next_change(&root.shard(), root.level(), status, nodes, most)
+    if let Some((action, store)) = voters::next_change(&root.shard(), status, nodes, most)
         && let Err(failure) = root.propose(status.change_request(action, store, 0)).await
     {
         tracing::debug!("{action:?} of node {store} failed, retrying: {failure:?}");
@@ -118,12 +116,7 @@ async fn change_voters(root: &Region, status: &Status, nodes: &NodeInfos, most: 
 /// Sends the catalog to Regions that lack it. The node that changed it may have died before passing it on.
 async fn repair_catalogs(shared: &Shared) {
     let regions = &shared.regions;
-    let is_due = |it: &Arc<Region>| {
-        // Leaders of versions without placed Regions leave this to the Root's leader.
-        let is_responsible =
-            it.leads() || (!it.is_placed() && it.leader().is_some() && regions.root().leads());
-        is_responsible && regions.lacks_catalog(it)
-    };
+    let is_due = |it: &Arc<Region>| it.leads() && regions.lacks_catalog(it);
     let behind: Vec<_> = regions
         .each()
         .into_iter()

@@ -8,7 +8,6 @@ use std::cmp::Reverse;
 
 use raftstore::{PeerProgress, Status};
 use storage::ids::StoreId;
-use storage::level::{Level, OBSERVERS};
 use storage::proto::command::MemberAction;
 use storage::shard::Shard;
 
@@ -53,14 +52,13 @@ impl Candidate<'_> {
 /// The next change by the Root's leader with this `status`, towards `most` voters, or `shard-replicas` if that is more.
 pub fn next_change(
     root: &Shard,
-    level: Level,
     status: &Status,
     nodes: &NodeInfos,
     most: usize,
 ) -> Option<(MemberAction, StoreId)> {
     let most = most.max(root.map().replicas as usize);
     let are_all_wanted = status.voters == status.nodes && status.voters <= most;
-    if are_all_wanted || level < OBSERVERS || !root.slots().is_empty() {
+    if are_all_wanted || !root.slots().is_empty() {
         return None;
     }
     let candidates = status.peers.iter().filter_map(|peer| {

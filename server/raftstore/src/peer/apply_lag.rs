@@ -40,7 +40,7 @@ impl ApplyLag {
 }
 
 impl Peer {
-    /// The lag that a member has last reported to this leader. An earlier release reports none.
+    /// The lag that a member has last reported to this leader.
     pub(crate) fn apply_lag_ms_of(&self, member: u64) -> u64 {
         self.report_of(member).map_or(0, |it| it.apply_lag_ms)
     }

@@ -30,7 +30,7 @@ pub(crate) struct FollowerState {
     pub(crate) gap: Option<LogGap>,
 }
 
-/// What a member says about itself in a heartbeat response. An earlier release leaves some fields at their defaults.
+/// What a member says about itself in a heartbeat response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FollowerReport {
     pub(crate) fitness: Fitness,

@@ -4,10 +4,15 @@
 //! delays the next level, but does not affect the current one. While the leader collects the reports, callers retry requests that need a
 //! higher level. After that, such requests are refused with the names of the nodes that block the level.
 //!
+//! Below the *floor*, [`level::PREVIOUS`], a leader appends no request of a client. It hands the leadership to a voter of an older release
+//! if there is one, so that the older nodes keep serving. A cluster with an identity has no such node, and rises to the floor even while a
+//! member is down. That includes every new cluster.
+//!
 //! A node with `hold-upgrade yes` reports the level in force, as the previous release would. So the hold needs no entry in the log, one
 //! node is enough to hold the whole cluster, and a leader of any version respects it.
 
 use os::logging::list;
+use state_machine::RequestKind;
 use storage::level::{self, Level};
 use storage::proto::command::Request;
 
@@ -17,17 +22,23 @@ use crate::peer::propose::Upkeep;
 use crate::time::clock::Now;
 
 impl Peer {
-    /// The level as of the last executed entry. Until an entry is executed, it is the lowest level.
+    /// The level as of the last executed entry.
     pub(super) fn level(&self) -> Level {
-        self.executed.map_or(level::FIRST, |it| it.level)
+        (self.executed).map_or(self.storage().opened_level(), |it| it.level)
+    }
+
+    /// The lowest level at which this node serves clients. The simulation also runs versions that end below it.
+    fn floor(&self) -> Level {
+        self.config.executes.min(level::PREVIOUS)
+    }
+
+    pub(crate) fn is_below_floor(&self) -> bool {
+        self.level() < self.floor()
     }
 
     /// The newest level that this node supports, which it reports to the leader.
     pub(crate) fn supported_level(&self) -> Level {
         let holds_upgrade = self.config.upgrade_hold.is_on();
-        if holds_upgrade && self.executed.is_none() {
-            return level::FIRST;
-        }
         level::supported(self.config.executes, self.level(), holds_upgrade)
     }
 
@@ -37,6 +48,11 @@ impl Peer {
             return Some(self.supported_level());
         }
         self.report_of(member).map(|it| it.executes)
+    }
+
+    /// Whether a member has reported that it keeps the cluster below the floor.
+    pub(crate) fn is_older(&self, member: u64) -> bool {
+        self.is_below_floor() && self.executes(member).is_some_and(|it| it < self.floor())
     }
 
     /// On a leader: whether all other members have reported in its term that they support this level.
@@ -58,9 +74,10 @@ impl Peer {
         {
             return;
         }
+        let assumed = |id| (self.is_identity_settled() && !self.answers(id)).then(|| self.floor());
         let members = self.raft.prs().iter();
         let least = members
-            .map(|(&member, _)| self.executes(member))
+            .map(|(&member, _)| self.executes(member).or_else(|| assumed(member)))
             .min()
             .flatten();
         if let Some(level) = least.filter(|level| *level > self.level())
@@ -74,6 +91,9 @@ impl Peer {
 
     /// Checks that the level which a request needs is in force.
     pub(crate) fn check_level(&self, request: &Request) -> Result<()> {
+        if self.is_below_floor() && RequestKind::of(request).needs_floor() {
+            return Err(Error::ProposalDropped);
+        }
         let needs = Level(request.needs_level);
         if needs <= self.level() {
             return Ok(());

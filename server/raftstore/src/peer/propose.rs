@@ -8,7 +8,7 @@ use prost::Message;
 use state_machine::waits::Pop;
 use state_machine::{Outcome, Waits, framing, unix_time};
 use storage::ids::{LogIndex, StoreId};
-use storage::level::{Level, MEMORY_ONLY};
+use storage::level::{self, Level};
 use storage::peer_storage::{RESET_CONTEXT, SYNCED_CONTEXT};
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{
@@ -378,7 +378,7 @@ impl Peer {
         let takes_long = coalesced.requests.iter().any(|request| request.takes_long);
         // A witness executes these too, so they never become stubs.
         let is_for_witnesses = data.memory_only.is_some()
-            || (data.raise_level > 0 && self.level() >= MEMORY_ONLY)
+            || (data.raise_level > 0 && self.level() > level::FIRST)
             || coalesced
                 .requests
                 .iter()

@@ -170,14 +170,14 @@ impl Peer {
     /// Gives a message to Raft, after the work that must see Raft's earlier state.
     fn step_raft(
         &mut self,
-        mut message: Message,
+        message: Message,
         envelope: &RaftMessage,
         now: Now,
     ) -> raft::Result<()> {
         let is_to_leader = self.is_leader() && message.term == self.raft.term;
         match message.get_msg_type() {
             MessageType::MsgSnapshot => return self.step_snapshot(message),
-            MessageType::MsgAppend => self.admit_append(&mut message, now),
+            MessageType::MsgAppend => self.admit_append(&message, now),
             MessageType::MsgTransferLeader => self.begin_transfer(message.from, now),
             MessageType::MsgAppendResponse if is_to_leader => {
                 self.note_acknowledgement(&message, envelope.accepts_batches);

@@ -9,7 +9,6 @@ use crossbeam_channel::{Receiver, Sender, bounded};
 use parking_lot::RwLock;
 use state_machine::Machine;
 use storage::ids::{RegionId, StoreId};
-use storage::level::FLOW_CONTROL;
 use storage::peer_storage::{DiskTask, InstallStep};
 use storage::proto::command::RaftMessage;
 use storage::snapshot::SnapshotSource;
@@ -354,7 +353,7 @@ impl Driver {
         self.peer.note_listeners(self.machine.has_listeners());
         self.peer
             .note_arriving(self.output.transport.arrival(self.output.region));
-        if self.machine.has_level(FLOW_CONTROL) {
+        if !self.peer.is_below_floor() {
             let transport = &self.output.transport;
             self.peer.measure_links(|to| transport.link_health(to), now);
         }

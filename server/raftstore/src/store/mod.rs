@@ -55,9 +55,7 @@ pub trait StoreTransport: Send + Sync + 'static {
     fn stop_snapshot(&self, region: RegionId, to: StoreId);
     /// The Region's snapshot that is on its way to this node.
     fn arrival(&self, region: RegionId) -> Option<SnapshotArrival>;
-    /// The state of the link to another voter. The first call opens a connection that only nodes of [`FLOW_CONTROL`] accept.
-    ///
-    /// [`FLOW_CONTROL`]: storage::level::FLOW_CONTROL
+    /// The state of the link to another voter. The first call opens the connection for heartbeats, which nodes below the floor may reject.
     fn link_health(&self, to: StoreId) -> LinkHealth;
 }
 

@@ -112,15 +112,12 @@ impl Pipeline {
         }
     }
 
-    /// The steps of one index. Unless it `may_group`, its part has whole rows.
-    pub(crate) fn intake(&self, may_group: bool) -> Intake<'_> {
+    /// The steps of one index.
+    pub(crate) fn intake(&self) -> Intake<'_> {
         let (leading, rest) = self.split();
-        let next = rest
-            .first()
-            .filter(|it| may_group || !matches!(it, Step::Group(_)));
         Intake {
             leading,
-            sink: Sink::of(next),
+            sink: Sink::of(rest.first()),
             total: 0,
         }
     }

@@ -86,7 +86,7 @@ impl<'m> Run<'_, 'm, '_> {
         };
         let score = aggregation.adds_scores.then(|| Bytes::from_static(SCORE));
         let loading = self.loading_for(aggregation, score.as_slice())?;
-        let mut intake = pipeline.intake(!loading.is_for_old_node);
+        let mut intake = pipeline.intake();
         let mut add = |run: &mut Self, hit: Hit| {
             let (id, mut row) = (hit.id, run.row(hit));
             row.score = shown(row.score);

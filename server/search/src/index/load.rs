@@ -9,7 +9,7 @@ use super::values::OnlyTag;
 use super::{DocId, FieldId};
 use crate::error::{Error, Result};
 use crate::part::Row;
-use crate::request::{KEY, Load, Search, Stage};
+use crate::request::{KEY, Load, Search};
 use crate::schema::{Field, FieldKind, KeyType, Schema};
 use crate::source::{Content, Document, Form};
 use crate::text;
@@ -50,27 +50,17 @@ pub(super) struct Loading {
     /// The fields of the schema whose texts become numbers.
     numeric: HashSet<Bytes>,
     form: Form,
-    /// The rows may be merged with those of an [old node](crate::Source::has_old_nodes), so their values must be alike.
-    pub(super) is_for_old_node: bool,
 }
 
 impl Loading {
     /// Adds a field, unless its name is taken.
     pub(super) fn add(&mut self, name: &Bytes, origin: Origin, sortable: Sortable) {
-        let sortable = if self.is_for_old_node {
-            Sortable::Value
-        } else {
-            sortable
-        };
         if self.names.insert(name.clone()) {
             self.fields.push((name.clone(), origin, sortable));
         }
     }
 
-    fn convert(&self, is_numeric: bool, mut value: Value) -> Value {
-        if self.is_for_old_node {
-            value = value.shown().text().map_or(value, Value::Text);
-        }
+    fn convert(&self, is_numeric: bool, value: Value) -> Value {
         let number = is_numeric.then(|| value.shown().number());
         number.flatten().map_or(value, Value::Number)
     }
@@ -290,8 +280,8 @@ impl Matcher<'_, '_> {
                 .next()
                 .map_or(Value::Null, Value::Number));
         }
-        let has_old_nodes = self.meter.source.has_old_nodes();
-        let form = if has_old_nodes {
+        let has_old_order = self.meter.source.has_old_order();
+        let form = if has_old_order {
             Form::First
         } else {
             Form::Element
@@ -305,7 +295,7 @@ impl Matcher<'_, '_> {
         self.meter
             .spend(text.len(), if text.is_ascii() { 1 } else { 20 })?;
         Ok(match ignores_case(field) {
-            true if has_old_nodes => Value::Text(text::lower_case(text.into()).into()),
+            true if has_old_order => Value::Text(text::lower_case(text.into()).into()),
             true if schema.key_type == KeyType::Hash => without_case(Value::Text(text)),
             _ => Value::Text(text),
         })
@@ -362,8 +352,6 @@ impl Run<'_, '_, '_> {
                 ..3 => Form::First,
                 _ => Form::All,
             },
-            is_for_old_node: self.request.stage != Stage::Whole
-                && self.matcher.meter.source.has_old_nodes(),
         }
     }
 

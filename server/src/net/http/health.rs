@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use node::region::Region;
+use node::region::failure::BELOW_FLOOR;
 use node::services::Shared;
 use node::services::members::AbsentNodes;
 use raftstore::{Member, Role};
@@ -49,6 +50,9 @@ async fn ready(shared: &Shared) -> ProbeResult {
         ));
     }
     let how = ready_in_all(shared).await?;
+    if shared.regions.is_below_floor() {
+        return Err(BELOW_FLOOR.join(" "));
+    }
     match shared.regions.has_built_first_indexes() {
         true => Ok(how),
         false => Err(format!(

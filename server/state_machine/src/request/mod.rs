@@ -39,33 +39,10 @@ pub enum RequestKind<'r> {
     CommitStep(&'r CommitStep),
     /// The members change. It becomes an entry of its own kind.
     Membership(&'r MembershipChange),
-    /// A message for the receiving node. It never enters the log.
-    Question(QuestionKind<'r>),
-}
-
-/// A question or notification from one node to another, outside the log.
-#[derive(Clone, Copy, Debug)]
-pub enum QuestionKind<'r> {
-    /// Fetches or announces users.
-    Users(&'r UsersMessage),
-    /// Asks for the values of the receiver's directives.
-    Settings,
-    /// Asks for the receiver's load and health.
-    Report,
-    /// Messages for the receiver's subscribers, or questions about them.
-    PubSub,
-    /// Concerns the receiver's clients.
-    Clients,
-    /// Reports keys that were read on another node, for eviction.
-    Uses,
-    /// Concerns the running script.
-    Script,
-    /// Asks where the leader's log ends, for a backup.
+    /// A backup asks where the leader's log ends. It never enters the log.
     Cut,
-    /// Concerns a placed Region.
-    Region,
-    /// A blocked client stops waiting.
-    GivesUp,
+    /// A call to the receiving node: see `node::rpc`. It never enters the log.
+    Call,
 }
 
 impl<'r> RequestKind<'r> {
@@ -86,14 +63,14 @@ impl<'r> RequestKind<'r> {
             commit_step,
             expired,
             evicted,
-            about_settings,
-            asks_for_report,
-            about_pubsub,
-            about_clients,
-            about_uses,
-            about_scripts,
-            about_region,
-            gives_up,
+            about_settings: _,
+            asks_for_report: _,
+            about_pubsub: _,
+            about_clients: _,
+            about_uses: _,
+            about_scripts: _,
+            is_call,
+            gives_up: _,
             stop_ms,
             after: _,
             may_stop_early: _,
@@ -136,9 +113,7 @@ impl<'r> RequestKind<'r> {
         } else if let Some(message) = users {
             match message.action() {
                 UsersAction::Replace => Self::Users(message),
-                UsersAction::Fetch | UsersAction::Announce => {
-                    Self::Question(QuestionKind::Users(message))
-                }
+                UsersAction::Fetch | UsersAction::Announce => Self::Call,
             }
         } else if let Some(upload) = upload {
             Self::Upload(upload)
@@ -152,20 +127,21 @@ impl<'r> RequestKind<'r> {
             Self::Membership(change)
         } else if !expired.is_empty() || !evicted.is_empty() {
             Self::Removal
+        } else if *is_call {
+            Self::Call
+        } else if stop_ms.is_some() {
+            Self::Cut
         } else {
-            let questions = [
-                (about_settings, QuestionKind::Settings),
-                (asks_for_report, QuestionKind::Report),
-                (about_pubsub, QuestionKind::PubSub),
-                (about_clients, QuestionKind::Clients),
-                (about_uses, QuestionKind::Uses),
-                (about_scripts, QuestionKind::Script),
-                (about_region, QuestionKind::Region),
-                (gives_up, QuestionKind::GivesUp),
-                (&stop_ms.is_some(), QuestionKind::Cut),
-            ];
-            let asked = questions.into_iter().find(|(is_asked, _)| **is_asked);
-            asked.map_or(Self::Commands, |(_, question)| Self::Question(question))
+            Self::Commands
         }
+    }
+
+    /// False for the requests that a cluster needs to get to [`storage::level::PREVIOUS`]: they remove a lost member, move its replicas,
+    /// take the level to each Region, and finish transactions.
+    pub fn needs_floor(self) -> bool {
+        !matches!(
+            self,
+            Self::Membership(_) | Self::Shard(_) | Self::CommitStep(_)
+        )
     }
 }

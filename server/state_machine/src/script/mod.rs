@@ -35,7 +35,7 @@ use lua::{Ending, Host, LogLevel, Run, Stop};
 use resp::{Protocol, Writer};
 use storage::ids::DbIndex;
 use storage::level::{
-    EXACT_PERMISSIONS, Level, REDIS_8, REDIS_8_10, SAFEGUARDS, SCRIPT_WORK, SCRIPTS,
+    EXACT_PERMISSIONS, Level, REDIS_8, REDIS_8_10, SAFEGUARDS, SCRIPT_WORK, TRANSACTIONS,
 };
 use storage::proto::command::Lack;
 use storage::random;
@@ -343,7 +343,7 @@ impl RunContext {
     fn is_command(&self, name: &[u8]) -> bool {
         let name = String::from_utf8_lossy(name).to_ascii_lowercase();
         // Every member that runs scripts knows the commands that came with them.
-        docs::level_of(&name).is_some_and(|level| level <= self.level.max(SCRIPTS))
+        docs::level_of(&name).is_some_and(|level| level <= self.level.max(TRANSACTIONS))
     }
 
     /// Whether all members let scripts call `own`.

@@ -2,15 +2,12 @@
 //!
 //! The directive belongs to one node, but all replicas must run a script alike. So a request with a script carries the renames of its
 //! client's node, as far as they concern commands that scripts can call.
-//!
-//! The request carries them at every level, because the level may rise before the script runs. Below [`RENAMES_IN_SCRIPTS`], all versions
-//! ignore them.
 
 use std::borrow::Cow;
 
 use bytes::{Bytes, BytesMut};
 use commands::table::data_commands;
-use storage::level::{FIRST, Level, RENAMES_IN_SCRIPTS};
+use storage::level::{Level, RENAMES_IN_SCRIPTS};
 
 use super::OWN;
 use crate::framing;
@@ -37,13 +34,10 @@ impl Renames {
         Self(framed.clone())
     }
 
-    /// The field for a request, and the level that the request needs. Once the Root applies renames, a script waits until its Region does.
+    /// The field for a request.
     #[inline]
-    pub fn for_request(&self, root_level: impl FnOnce() -> Level) -> Option<(Bytes, Level)> {
-        (!self.0.is_empty()).then(|| match root_level() >= RENAMES_IN_SCRIPTS {
-            true => (self.0.clone(), RENAMES_IN_SCRIPTS),
-            false => (self.0.clone(), FIRST),
-        })
+    pub fn for_request(&self) -> Bytes {
+        self.0.clone()
     }
 
     /// The arguments of a script's call, with the command's own name. The name is empty if the command is removed or has a new name.

@@ -352,7 +352,7 @@ impl<'a> Txn<'a> {
     /// An entry's reads may decide its writes and replies, so all replicas must see elements in the same order.
     #[inline]
     fn order(&self) -> TableOrder {
-        match self.level() >= level::COMMON_ORDER {
+        match self.level() >= level::LARGE_VALUES {
             true => TableOrder::Common,
             false => TableOrder::Any,
         }

@@ -138,7 +138,7 @@ pub fn longest_string(payload: &[u8]) -> usize {
 /// The level that the type of a payload's value needs.
 pub fn level_of(payload: &[u8]) -> Level {
     match payload.first() {
-        Some(&codec::MODULE) => module_kind_of(payload).map_or(level::MODULES, Kind::level),
+        Some(&codec::MODULE) => module_kind_of(payload).map_or(level::REDIS_8, Kind::level),
         Some(&codec::ARRAY) => Kind::Array.level(),
         Some(&kind) if compact::has_names(kind) => REDIS_8_10,
         _ => level::FIRST,
@@ -156,7 +156,7 @@ pub fn module_kind_of(payload: &[u8]) -> Option<Kind> {
 /// The encoding of a payload, if it is a module's.
 pub fn module_type_of(payload: &[u8]) -> Option<ModuleType> {
     let (&code, mut value) = payload.split_first()?;
-    Some(ModuleReader::begin(code, &mut value, level::MODULES)?.module_type)
+    Some(ModuleReader::begin(code, &mut value, level::REDIS_8)?.module_type)
 }
 
 /// The value in a payload of RESTORE. All replicas must agree on it, so the versions that are read depend on the level in force.

@@ -83,7 +83,7 @@ impl Kind {
             Self::String | Self::List | Self::Set | Self::ZSet | Self::Hash | Self::Stream => {
                 level::FIRST
             }
-            Self::Json | Self::Bloom => level::MODULES,
+            Self::Json | Self::Bloom => level::REDIS_8,
             Self::Suggestions => level::SEARCH_PAGES,
             Self::TimeSeries
             | Self::Cuckoo

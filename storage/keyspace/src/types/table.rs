@@ -33,7 +33,7 @@ pub enum TableOrder {
 pub enum Cursors {
     /// At the hash of the next entry: the same on all replicas.
     Common,
-    /// Like `Common`, but at a segment's end, right after the last entry. For scripts before [`storage::level::COMMON_CURSORS`].
+    /// Like `Common`, but at a segment's end, right after the last entry. For scripts before [`storage::level::REDIS_8`].
     BySegment,
 }
 

@@ -73,8 +73,7 @@ impl Store {
                 .placing
                 .map(|placing| silences.check(&status, placing, now.monotonic_ns));
             if let Some((placing, nodes)) = scene.placing.zip(nodes.as_ref()) {
-                let level = self.machine(FIRST_REGION)?.level();
-                let change = voters::next_change(&root, level, &status, nodes, placing.root_voters);
+                let change = voters::next_change(&root, &status, nodes, placing.root_voters);
                 if let Some((action, store)) = change {
                     let request = status.change_request(action, store, 0);
                     // The next poll notices a refusal.

@@ -34,7 +34,7 @@ use storage::level::REDIS_8_10;
 use storage::shard::slot_of;
 
 use self::answer::{Answer, TIME_BYTES};
-use self::options::{NEWER_FORM, Query, Wanted};
+use self::options::{Query, Wanted};
 use super::query::elements;
 use super::query::rows::Rows;
 use super::store::Series;
@@ -44,8 +44,8 @@ use crate::value;
 pub(crate) static COMMANDS: &[DataCommand] = &[
     row(docs::QUERYINDEX, -2),
     row(docs::MGET, -3),
-    row(docs::MRANGE, -4).newer_form(&NEWER_FORM),
-    row(docs::MREVRANGE, -4).newer_form(&NEWER_FORM),
+    row(docs::MRANGE, -4),
+    row(docs::MREVRANGE, -4),
     DataCommand::read(docs::QUERYLABELS, -2, SERIES, &[], listing::run)
         .cost(Cost::Of(listing::cost))
         .query(&listing::QUERY)

@@ -2,7 +2,6 @@
 
 use commands::args::is_one_of;
 use commands::error::CommandResult;
-use commands::traits::NewerForm;
 use storage::level::{Level, REDIS_8_10};
 
 use super::filter::Filter;
@@ -25,12 +24,6 @@ const AFTER_SELECTED: &[&str] = &[
 
 /// Below its level, this is an unknown word, or the name of a label.
 const EXCLUDE_EMPTY: &str = "EXCLUDEEMPTY";
-
-pub(super) const NEWER_FORM: NewerForm = NewerForm {
-    level: REDIS_8_10,
-    least_args: 6,
-    is_used: |args| Words(args).has(EXCLUDE_EMPTY),
-};
 
 /// What a command returns of each series.
 #[derive(Clone, Copy, PartialEq)]

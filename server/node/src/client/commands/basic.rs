@@ -150,7 +150,7 @@ fn greet(session: &Session, shared: &Shared, out: &mut Writer<'_>) {
     out.bulk(b"modules");
     match session.is_sentinel {
         true => out.array(0),
-        false => version::write_modules(level, out),
+        false => version::write_modules(out),
     }
 }
 

@@ -14,7 +14,6 @@ use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::{Flags, Group};
 use resp::Writer;
-use storage::level::{CLIENTS, IMPORT_MODE};
 
 use crate::services::clients::line;
 use crate::services::{SessionCommand, SessionHandler, Shared};
@@ -30,9 +29,7 @@ pub static COMMANDS: &[SessionCommand] = &[row("client", -2, help).subcommands(&
     row("client|getredir", 2, tracking::getredir).flags(OWN),
     row("client|help", 2, help).flags(ANY_TIME),
     row("client|id", 2, id).flags(OWN),
-    row("client|import-source", 3, import_source)
-        .flags(OWN)
-        .since(IMPORT_MODE),
+    row("client|import-source", 3, import_source).flags(OWN),
     row("client|info", 2, info).flags(OWN),
     row("client|no-evict", 3, no_evict).flags(OWN.with(Flags::ADMIN)),
     row("client|no-touch", 3, no_touch).flags(OWN),
@@ -42,8 +39,7 @@ pub static COMMANDS: &[SessionCommand] = &[row("client", -2, help).subcommands(&
     row("client|staleness", 3, staleness).flags(OWN),
     row("client|tracking", -3, tracking::tracking)
         .flags(OWN)
-        .tracks()
-        .since(CLIENTS),
+        .tracks(),
     row("client|trackinginfo", 2, tracking::trackinginfo).flags(OWN),
 ])];
 

@@ -6,7 +6,6 @@ use commands::error::{CommandError, CommandResult};
 use commands::hash::import::FieldsetCommand;
 use commands::spec::Group;
 use resp::Writer;
-use storage::level::REDIS_8_10;
 
 use crate::services::{SessionCommand, Shared};
 
@@ -18,7 +17,7 @@ pub static COMMANDS: &[SessionCommand] = &[
 ];
 
 const fn row(command: FieldsetCommand) -> SessionCommand {
-    SessionCommand::new(command.name(), command.arity(), Group::Hash, run).since(REDIS_8_10)
+    SessionCommand::new(command.name(), command.arity(), Group::Hash, run)
 }
 
 /// The subcommand of a row of this file. It does not depend on `rename-command`.

@@ -26,7 +26,6 @@ pub use self::sharding::{missing_copies, of_moves, of_placement, of_size};
 pub use self::slow::{of_frequent_slow_commands, of_slowest_commands};
 pub use self::upgrade::of_held_upgrade;
 use super::report::Reports;
-use crate::rpc::NoAnswer;
 use crate::services::Shared;
 
 /// Checks this node. It avoids the Region's lock, because findings are needed most when something hangs.
@@ -70,17 +69,13 @@ pub fn describe(found: &[Finding]) -> String {
 pub fn of_cluster(shared: &Shared, reports: &Reports) -> Vec<Finding> {
     // A node of another cluster reports nothing, and has a finding of its own.
     let foreign = shared.regions.root().status().foreign;
-    let missing = reports
-        .missing
-        .iter()
-        .filter(|(store, _)| !foreign.contains(store));
-    let missing = missing.map(|(store, why)| match why {
-        NoAnswer::Silent => finding(
+    let missing = reports.missing.iter().filter(|it| !foreign.contains(it));
+    let missing = missing.map(|store| {
+        finding(
             format!("Node {store} does not answer."),
             "Start the node, or check the network and the cluster secret. The log shows why a connection fails. If the node is \
              permanently lost, remove it with RAFT.NODE REMOVE once there is a leader, and add a new node.",
-        ),
-        NoAnswer::Older => finding(format!("Node {store} runs an older version, and reports no statistics."), "Update it."),
+        )
     });
     let reported = reports.answered.iter().flat_map(|report| {
         let findings = report.findings.iter();
@@ -92,7 +87,12 @@ pub fn of_cluster(shared: &Shared, reports: &Reports) -> Vec<Finding> {
         })
     });
     let of_placement = of_placement(shared, reports);
-    missing.chain(of_placement).chain(reported).collect()
+    let of_floor = upgrade::of_floor(shared).into_iter();
+    of_floor
+        .chain(missing)
+        .chain(of_placement)
+        .chain(reported)
+        .collect()
 }
 
 /// Returns this node's findings, the most serious first.

@@ -2,7 +2,6 @@
 
 use os::logging::{counted, named};
 use storage::ids::StoreId;
-use storage::level::PLACEMENT;
 use storage::proto::shard::Placement;
 use storage::proto::stats::Finding;
 
@@ -62,13 +61,7 @@ pub fn of_placement(shared: &Shared, reports: &Reports) -> Vec<Finding> {
         return found;
     }
     let map = shard.map();
-    if map.is_wanted && settings.shard_replicas > 0 && root.level() < PLACEMENT {
-        found.push(finding(
-            "shard-replicas has no effect yet.",
-            "Update all nodes.",
-        ));
-    }
-    for (store, _) in &reports.missing {
+    for store in &reports.missing {
         let placed = map.placements.iter();
         let placed = placed.filter(|(_, it)| it.replica_of(*store).is_some());
         let regions: Vec<_> = placed.map(|(region, _)| region).collect();

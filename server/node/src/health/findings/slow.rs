@@ -49,9 +49,7 @@ fn of_nodes(
     };
     let of_node = |report: &Report| {
         let slow: Vec<_> = recent(&report.slow, wall_ms()).filter(is_data).collect();
-        // A node of an older version has made this finding itself.
-        let found = of_slowest(slow.iter().copied())
-            .filter(|it| matter(&slow) && !report.findings.contains(it))?;
+        let found = of_slowest(slow.iter().copied()).filter(|_| matter(&slow))?;
         Some(finding(
             format!("Node {}: {}", report.store_id, found.problem),
             &found.advice,

@@ -1,4 +1,4 @@
-//! The notice about `hold-upgrade`. A hold is deliberate and may last for days, so it is no subject of alerts.
+//! Unfinished upgrades. A hold is deliberate and may last for days, so it is no subject of alerts.
 
 use base::process::version::rollback_version;
 use os::logging::named;
@@ -6,6 +6,7 @@ use storage::proto::stats::Finding;
 
 use super::finding;
 use crate::health::report::Reports;
+use crate::region::failure::BELOW_FLOOR;
 use crate::services::Shared;
 
 /// Names the nodes that hold the upgrade, as long as a rollback is possible.
@@ -22,5 +23,14 @@ pub fn of_held_upgrade(shared: &Shared, reports: &Reports) -> Option<Finding> {
             ),
             "To finalize the upgrade, set hold-upgrade no on every node. That turns the new features on, and cannot be undone.",
         )
+    })
+}
+
+/// The cluster waits for its last nodes of an older release.
+pub(super) fn of_floor(shared: &Shared) -> Option<Finding> {
+    let regions = &shared.regions;
+    (regions.is_below_floor() && regions.root().leader().is_some()).then(|| {
+        let [problem, advice] = BELOW_FLOOR;
+        finding(problem, advice)
     })
 }

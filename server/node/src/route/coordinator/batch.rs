@@ -10,7 +10,7 @@ use keyspace::dataset::{HeldSource, PageCache};
 use resp::Writer;
 use state_machine::{Machine, PrivateOutcome, RunEffects};
 use storage::ids::{LogIndex, RegionId, Slot, Term};
-use storage::level::{CROSS_REGION, Level};
+use storage::level::{Level, PREVIOUS};
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{
     Commit, CommittedReplies, Hold, Lack, RaftCmdResponse, Request, RequestHeader, StepResult,
@@ -61,7 +61,6 @@ impl Leadership {
                 term: self.term.get(),
                 ..RequestHeader::default()
             })),
-            needs_level: CROSS_REGION.0,
             ..step_request(self.region, vec![SlotRange::of(COORDINATOR_SLOT)], step)
         }
     }
@@ -140,7 +139,7 @@ fn admit(
     };
     for member in std::mem::take(members) {
         if ![0, term.get()].contains(&member.term)
-            || Level(member.request.needs_level) > machine.level()
+            || Level(member.request.needs_level).max(PREVIOUS) > machine.level()
         {
             member.answer(Err(AGAIN));
         } else if !shard.is_sharded() || !shard.serves(COORDINATOR_SLOT) || needs_silent(&member) {

@@ -91,7 +91,7 @@ impl Regions {
                 method.respond(region()?.confirmed_read_index().await.ok_or(AGAIN)?)
             }
             // `net::forwarded` hands these to others.
-            Call::Poll(..) | Call::RemoteSnapshotQuery(_) => {
+            Call::Poll(..) | Call::RemoteSnapshotQuery(_) | Call::NodeQuery(_) => {
                 return Err(AGAIN);
             }
         })

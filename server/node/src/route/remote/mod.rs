@@ -52,7 +52,7 @@ fn leader_info_of(region: &Region) -> LeaderInfo {
 
 impl Regions {
     /// Asks the leader, and waits through an election. The question may be answered twice.
-    pub(super) async fn ask_leader_of<Q, R>(
+    pub(super) async fn ask_leader_of<Q, R: prost::Message + Default>(
         &self,
         target: &Target,
         question: fn(RegionId, Q) -> Rpc<R>,

@@ -19,7 +19,6 @@ use resp::Writer;
 use search::{Part, Source, Stage, Statistics, Verb};
 use state_machine::Caller;
 use storage::ids::{DB_COUNT, DbIndex};
-use storage::level::SEARCH_PAGES;
 use storage::proto::command::Request;
 
 pub(super) use self::cursors::Cursors;
@@ -313,7 +312,7 @@ impl Regions {
         let is_of_all = is_one_of(first_command(&batch.request.commands)[0], &["FLUSHALL"]);
         let is_flushed = |db: &DbIndex| is_of_all || u32::from(db.get()) == batch.request.db;
         self.catch_up_in(&self.root).await?;
-        let (mut flush, level) = (Flush::new(batch, self), self.root.level());
+        let mut flush = Flush::new(batch, self);
         if !(0..DB_COUNT)
             .map(DbIndex)
             .filter(is_flushed)
@@ -325,23 +324,6 @@ impl Regions {
         let reply = self.flush(flush).await;
         if replies::is_error(&reply) {
             return Ok(reply);
-        }
-        // Below that level, the Root's entry has kept them.
-        if level < SEARCH_PAGES {
-            let names = Vec::from_iter(
-                self.root
-                    .memory()
-                    .all_indexes()
-                    .map(|(db, it)| (db, it.name.clone())),
-            );
-            for (db, name) in names.iter().filter(|it| is_flushed(&it.0)) {
-                let mut drop =
-                    self.for_root(batch.only(&[b"FT._DROPINDEXIFX", name, b"_FORCEKEEPDOCS"]));
-                drop.request.db = db.get().into();
-                self.run_part(&drop, Reads::Leader)
-                    .await
-                    .map_err(|_| Failure::Unknown)?;
-            }
         }
         self.pass_change_on().await.map(|()| reply)
     }

@@ -20,8 +20,7 @@ use storage::proto::remote::OutcomeQuery;
 use storage::proto::stats::WriteTimes;
 
 use super::{NodeView, Route};
-use crate::region::batch::NO_DATA_COMMAND;
-use crate::region::failure::{AGAIN, Failure, Refusal};
+use crate::region::failure::{AGAIN, Failure};
 use crate::route::RouteResult;
 
 /// The delay between two checks of how far the replica has applied the log.
@@ -102,7 +101,6 @@ pub struct Forwarded<R> {
     since: LogIndex,
     sent_ns: u64,
     reads_only: bool,
-    needs_level: bool,
     has_successor: bool,
     /// The log has reported that it cannot tell the outcome.
     log_cannot_tell: bool,
@@ -162,7 +160,6 @@ impl<R: Route> Forwarded<R> {
             pending,
             sent_ns,
             reads_only,
-            needs_level: request.needs_level > 0,
             has_successor: false,
             log_cannot_tell: false,
             blocked: request.waiting.map(|_| BlockedRequest::default()),
@@ -281,15 +278,6 @@ impl<R: Route> Forwarded<R> {
                     last_index: None,
                 });
                 Continue(())
-            }
-            // The first release says only that it does not know the command.
-            Failure::Refused(Refusal::Remote(reason))
-                if is_bound_write && self.needs_level && reason.ends_with(NO_DATA_COMMAND) =>
-            {
-                let leader = self.sent.leader;
-                Break(Err(Failure::Refused(Refusal::Remote(format!(
-                    "a command needs a version that node {leader} does not run yet: update all nodes"
-                )))))
             }
             failure => Break(Err(failure)),
         }

@@ -33,7 +33,7 @@ use super::{Regions, RemoteRegion, RouteResult, Target, routed_command};
 use crate::region::Served;
 use crate::region::batch::CommandBatch;
 use crate::region::failure::{AGAIN, Failure, Refusal};
-use crate::rpc::marks::GIVE_UP;
+use crate::rpc::remote::give_up;
 
 impl Regions {
     /// Runs the only command of a batch when it finds something. `None` if that does not happen within `limit`, or before the client is
@@ -162,11 +162,7 @@ impl Regions {
             // A wait in this node's queue has ended before the log is asked.
             return true;
         }
-        let dismissal = GIVE_UP.with(Request {
-            origin: sent.origin.map(Box::new),
-            region: sent.route.id().get(),
-            ..Request::default()
-        });
+        let dismissal = give_up(sent.route.id(), sent.origin.unwrap_or_default());
         if dismissal.call(&self.store, sent.leader).await.is_ok() {
             return true;
         }

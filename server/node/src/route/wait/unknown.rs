@@ -116,7 +116,7 @@ impl Regions {
             for (store, is) in join_all(std::mem::take(&mut silent).into_iter().map(ask)).await {
                 match is {
                     Some(Is::Executed(response)) => return Ok(response),
-                    // Not final: an older version keeps no pops, and reports each as lost.
+                    // Not final: another node may still have the pop.
                     Some(Is::Lost(_)) => failure = AGAIN,
                     Some(Is::Unknown(_)) => {}
                     None => silent.push(store),

@@ -1,6 +1,6 @@
 //! A marker file in the data directory. It says that the data belongs to a cache and may be evicted. If the server starts with a lower
 //! `maxmemory` and finds more data than that, it may evict without asking the operator. It matters only until the log says that the data
-//! is a cache's, which it cannot while a member runs an older version.
+//! is a cache's, which takes a majority of the votes.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};

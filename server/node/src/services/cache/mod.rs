@@ -20,6 +20,7 @@ use os::allocator::resident;
 use os::beat;
 use os::logging::Recurring;
 use storage::ids::{FIRST_REGION, RegionId};
+use storage::level;
 use storage::proto::command::SettingChange;
 
 use super::{Shared, settings};
@@ -180,9 +181,10 @@ impl CacheState {
         else {
             return vote.is_declared || is_disputed == Some(false);
         };
-        // A new cache must be declared as soon as the level allows it: a copy of a primary may fill it at once, and end the presumption.
-        let awaits_level = cache.is_presumed() && !shared.regions.root().may_declare_cache();
-        self.is_settled = !awaits_level && (!cache.is_wanted() || (leads && cache.evicts()));
+        // A new cache must be declared at once: a copy of a primary may fill it at once, and end the presumption.
+        let awaits_level = !shared.regions.root().machine().has_level(level::PREVIOUS);
+        self.is_settled = !(awaits_level && cache.is_presumed())
+            && (!cache.is_wanted() || (leads && cache.evicts()));
         self.is_plain_store =
             !vote.is_declared && !shared.store.config.load().maxmemory_policy.evicts();
         if self.marked != Some(cache.evicts()) {
@@ -190,7 +192,7 @@ impl CacheState {
             set_mark(shared, cache.evicts()).await;
         }
         if leads
-            && shared.regions.root().may_declare_cache()
+            && !awaits_level
             && let Some(change) = vote.declaration()
             && (change.value.is_none()
                 || cache.is_presumed()

@@ -37,19 +37,17 @@ enum VoteResult {
     Store,
     /// No majority, and a voter does not evict.
     Split,
-    /// No majority, because voters run an older version and cannot vote. All others evict.
-    Unopposed,
 }
 
 impl VoteResult {
     /// `votes` has one item for each voter that has answered: whether its policy evicts.
-    fn of(votes: &[bool], older: usize, voters: usize) -> Option<Self> {
+    fn of(votes: &[bool], voters: usize) -> Option<Self> {
         let is_majority = |count: usize| 2 * count > voters;
         let for_cache = votes.iter().filter(|evicts| **evicts).count();
         match votes.len() - for_cache {
             _ if is_majority(for_cache) => Some(Self::Cache),
             for_store if is_majority(for_store) => Some(Self::Store),
-            0 => is_majority(for_cache + older).then_some(Self::Unopposed),
+            0 => None,
             _ => Some(Self::Split),
         }
     }
@@ -139,7 +137,6 @@ fn of_voters(
     let values = others.filter_map(|(_, reported)| reported.values.get(directive));
     let mut votes: Vec<_> = values.map(|value| is_for_cache(value)).collect();
     votes.extend(is_voter(shared.store.id).then_some(own));
-    let older = round.older.iter().filter(|store| is_voter(**store));
     let voters = members.list.iter().filter(|member| member.voter);
-    VoteResult::of(&votes, older.count(), voters.count())
+    VoteResult::of(&votes, voters.count())
 }

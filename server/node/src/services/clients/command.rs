@@ -7,23 +7,14 @@ use std::time::Duration;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
-use prost::Message;
 use raftstore::clock::wall_ms;
-use state_machine::framing;
-use storage::ids::StoreId;
-use storage::proto::command::{RaftCmdResponse, Request};
-use storage::proto::store::Pause;
-use transport::{ForwardError, ForwardReply};
+use transport::ForwardError;
 
 use super::filter::ClientFilter;
 use super::line;
-use super::unlogged::leads;
-use crate::rpc::marks::{CLIENTS, LIST_CLIENTS};
 use crate::services::Shared;
-use crate::store::pause::{self, ANY_VERSION, PauseMode};
-
-/// The subcommand of [`ClientCommand::HoldBack`].
-pub(super) const HOLD_BACK: &[u8] = b"hold-back";
+use crate::store::pause::{self, PauseMode};
+use storage::proto::remote::{ClientsQuery, Numbers};
 
 /// The subcommand of [`ClientCommand::Learn`].
 pub(super) const LEARN: &[u8] = b"learn";
@@ -49,10 +40,7 @@ pub enum ClientCommand {
     Pause(PauseMode, Duration),
     /// CLIENT UNPAUSE
     Unpause,
-    /// `CLIENT hold-back timeout WRITE|ALL node-id [node-id ...]`: a pause has not reached these nodes. Only nodes can send it, not
-    /// clients. The response is 1 if the receiver leads.
-    HoldBack(PauseMode, Duration, Vec<StoreId>),
-    /// `CLIENT learn`, also only between nodes. It only delivers the pause state that travels with every command.
+    /// `CLIENT learn`, which only nodes can send. It only delivers the pause state that travels with every command.
     Learn,
     /// `CLIENT drain`, also only between nodes: the receiver was the master, and Sentinel clients are about to learn of another.
     Drain,
@@ -69,7 +57,6 @@ impl ClientCommand {
             b"unblock" => unblocks(&mut args)?,
             b"pause" => pauses(&mut args)?,
             b"unpause" => Self::Unpause,
-            HOLD_BACK => holds_back(&mut args)?,
             LEARN => Self::Learn,
             DRAIN => Self::Drain,
             _ => return Err(CommandError::wrong_subcommand("CLIENT", name)),
@@ -108,20 +95,6 @@ fn pauses(args: &mut Args<'_>) -> CommandResult<ClientCommand> {
         return Err(CommandError::reply(text));
     };
     Ok(ClientCommand::Pause(mode, length(length_ms)?))
-}
-
-fn holds_back(args: &mut Args<'_>) -> CommandResult<ClientCommand> {
-    let length = length(args.bytes()?)?;
-    let mode = match args.flag("WRITE") {
-        true => PauseMode::Write,
-        false if args.flag("ALL") => PauseMode::All,
-        false => return Err(CommandError::SYNTAX),
-    };
-    let mut unnotified = Vec::new();
-    while !args.is_empty() {
-        unnotified.push(StoreId(args.int()? as u64));
-    }
-    Ok(ClientCommand::HoldBack(mode, length, unnotified))
 }
 
 /// Parses the length of a pause. Its end must fit in a Unix time.
@@ -166,66 +139,51 @@ pub(super) fn unblock(shared: &Shared, id: u64, with_error: bool) -> bool {
     client.is_some_and(|client| client.release(with_error))
 }
 
-/// Handles a client command from another node. A command that does not parse comes from a newer version, and is refused.
-pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
-    let mut commands = framing::iter(&request.commands);
-    let client_command = match commands.next() {
-        Some(Ok(args)) => ClientCommand::parse(&args),
-        _ => Err(CommandError::SYNTAX),
-    };
-    let client_command = match client_command {
-        Ok(client_command) => client_command,
-        Err(error) => {
-            let reason = error.to_string();
-            return reply(Err(ForwardError::Refused { reason }));
-        }
-    };
-    let mut version = ANY_VERSION;
-    if let Some(Ok(args)) = commands.next()
-        && let [known] = args[..]
-        && let Ok(known) = Pause::decode(known)
-    {
-        pause::learn(&shared.store, &known);
-        version = known.version;
-    }
-    // Pauses begin and end in the order in which they were asked for.
-    match &client_command {
+/// Parses another node's command, and learns the pause that travels with it. A command that does not parse comes from a newer version.
+fn accept(shared: &Shared, query: &ClientsQuery) -> Result<ClientCommand, ForwardError> {
+    let args = Vec::from_iter(query.args.iter().map(|arg| &arg[..]));
+    let command = ClientCommand::parse(&args).map_err(|error| ForwardError::Refused {
+        reason: error.to_string(),
+    })?;
+    let known = query.pause.unwrap_or_default();
+    pause::learn(&shared.store, &known);
+    match command {
         ClientCommand::Pause(mode, length) => {
-            pause::begin(&shared.store, *mode, *length, &[], version)
-        }
-        ClientCommand::HoldBack(mode, length, unnotified) => {
-            pause::begin(&shared.store, *mode, *length, unnotified, version);
+            pause::begin(&shared.store, mode, length, known.version)
         }
         ClientCommand::Unpause => shared.store.pause.end(),
-        ClientCommand::List(_)
-        | ClientCommand::Kill(_)
-        | ClientCommand::Unblock { .. }
-        | ClientCommand::Learn
-        | ClientCommand::Drain => {}
+        _ => {}
     }
-    let own = Arc::clone(shared);
-    // The thread that receives the request must not wait.
-    let answer = async move { reply(Ok(finish(&own, client_command).await)) };
-    shared.store.background.spawn(answer);
+    Ok(command)
 }
 
-/// Does the rest of a client command, and returns the response.
-async fn finish(shared: &Shared, client_command: ClientCommand) -> RaftCmdResponse {
-    CLIENTS.respond(match client_command {
-        ClientCommand::List(filter) => return LIST_CLIENTS.respond(list(shared, &filter, None)),
-        ClientCommand::Kill(filter) => Some(kill(shared, &filter, None)),
-        ClientCommand::Unblock { id, with_error } => Some(unblock(shared, id, with_error).into()),
-        ClientCommand::Pause(..) => {
-            super::pause::settled(shared).await;
-            None
-        }
-        ClientCommand::Drain => {
-            super::drain::drain_own(shared).await;
-            None
-        }
-        ClientCommand::HoldBack(..) => Some(leads(shared).await.into()),
-        ClientCommand::Unpause | ClientCommand::Learn => None,
+/// Answers another node's CLIENT LIST.
+pub fn own_list(shared: &Shared, query: &ClientsQuery) -> Result<String, ForwardError> {
+    Ok(match accept(shared, query)? {
+        ClientCommand::List(filter) => list(shared, &filter, None),
+        _ => String::new(),
     })
+}
+
+/// Runs any other command of another node. A pause begins or ends before this returns, so pauses keep their order.
+pub fn arrived(
+    shared: &Arc<Shared>,
+    query: &ClientsQuery,
+) -> impl Future<Output = Result<Numbers, ForwardError>> + use<> {
+    let (command, shared) = (accept(shared, query), Arc::clone(shared));
+    async move {
+        let mut numbers = Vec::new();
+        match command? {
+            ClientCommand::Kill(filter) => numbers.push(kill(&shared, &filter, None)),
+            ClientCommand::Unblock { id, with_error } => {
+                numbers.push(unblock(&shared, id, with_error).into());
+            }
+            ClientCommand::Pause(..) => super::pause::settled(&shared).await,
+            ClientCommand::Drain => super::drain::drain_own(&shared).await,
+            ClientCommand::List(_) | ClientCommand::Unpause | ClientCommand::Learn => {}
+        }
+        Ok(Numbers { numbers })
+    }
 }
 
 #[cfg(test)]
@@ -254,14 +212,6 @@ mod tests {
             ("client unblock 5", unblock(5, false)),
             ("client unblock 5 error", unblock(5, true)),
             ("client unblock -5 timeout", unblock(0, false)),
-            (
-                "client hold-back 1000 all 2 3",
-                Ok(ClientCommand::HoldBack(
-                    PauseMode::All,
-                    second,
-                    vec![StoreId(2), StoreId(3)],
-                )),
-            ),
             (
                 "client list",
                 Ok(ClientCommand::List(ClientFilter::default())),

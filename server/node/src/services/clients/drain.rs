@@ -12,7 +12,7 @@
 //! | event | result |
 //! |---|---|
 //! | the asking node or its connection fails | the hold ends at its usual time |
-//! | the old master is down, or has an older version | the new master is named without a drain |
+//! | the old master is down | the new master is named without a drain |
 //! | the old master becomes the leader again | connections that were opened since the drain began are not held |
 //! | the old master stops | it closes the held connections, and its process ends only after the hold |
 
@@ -26,7 +26,7 @@ use tokio::time::{sleep, sleep_until, timeout};
 
 use super::command::DRAIN;
 use super::{TIMEOUT, command};
-use crate::rpc::marks::CLIENTS;
+use crate::rpc::remote::run_on_clients;
 use crate::services::Shared;
 
 /// How long writes are held after a drain. Redisson polls for the master once a second, and connects to the new one before it closes its
@@ -90,7 +90,7 @@ pub async fn drain(shared: &Shared, store: StoreId) {
     if store == shared.store.id {
         return drain_own(shared).await;
     }
-    let call = command(shared, CLIENTS, &[b"client", DRAIN]);
+    let call = command(shared, run_on_clients, &[b"client", DRAIN]);
     // A node that does not answer cannot be drained.
     call.call_each(&shared.store, &[store], Some(DRAIN_LIMIT + TIMEOUT))
         .await;

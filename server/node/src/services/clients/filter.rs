@@ -19,9 +19,6 @@ const FLAGS: &str = "ABEIMNOPRSTUbcdeirtux";
 /// The letters that are accepted after CAPA.
 const CAPABILITIES: &str = "r";
 
-/// The filters of CLIENT KILL that every version knows.
-const OF_REDIS: [&str; 7] = ["ID", "TYPE", "USER", "ADDR", "LADDR", "SKIPME", "MAXAGE"];
-
 /// Selects the connections that satisfy all given conditions.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ClientFilter {
@@ -32,20 +29,14 @@ pub struct ClientFilter {
     tests: Vec<(Test, bool)>,
     /// Excludes the caller's connection.
     skips_caller: bool,
-    /// It uses Valkey's syntax, which nodes from before [`storage::level::REDIS_8`] refuse.
-    pub is_of_valkey: bool,
 }
 
 impl ClientFilter {
     /// `[filter value ...]`
     pub(super) fn of_list(args: &mut Args<'_>) -> CommandResult<Self> {
         let mut filter = Self::default();
-        // Redis takes either TYPE or ID.
-        let mut is_first = true;
         while !args.is_empty() {
             let name = name(args)?;
-            filter.is_of_valkey |= !is_first || !matches!(&*name, "TYPE" | "ID");
-            is_first = false;
             if name != "ID" {
                 filter.add(&name, args)?;
                 continue;
@@ -71,7 +62,6 @@ impl ClientFilter {
         filter.skips_caller = true;
         while !args.is_empty() {
             let name = name(args)?;
-            filter.is_of_valkey |= !OF_REDIS.contains(&&*name);
             filter.add(&name, args)?;
         }
         Ok(filter)
@@ -80,11 +70,7 @@ impl ClientFilter {
     /// Takes the value of a filter. It replaces that of an earlier filter of the same name, except for NOT-ID.
     fn add(&mut self, name: &str, args: &mut Args<'_>) -> CommandResult {
         match name {
-            "ID" => {
-                let ids = positive_ids(args)?;
-                self.is_of_valkey |= ids.len() > 1;
-                self.ids = Some(ids);
-            }
+            "ID" => self.ids = Some(positive_ids(args)?),
             "NOT-ID" => self.excluded_ids.extend(positive_ids(args)?),
             "SKIPME" => {
                 self.skips_caller = args.flag("YES");
@@ -94,7 +80,6 @@ impl ClientFilter {
             }
             _ => {
                 let value = args.bytes()?;
-                self.is_of_valkey |= name == "TYPE" && value.eq_ignore_ascii_case(b"primary");
                 let (test, wanted) = (Test::parse(name, value)?, !name.starts_with("NOT-"));
                 let kind = (discriminant(&test), wanted);
                 self.tests
@@ -336,38 +321,6 @@ mod tests {
         assert_eq!(asked, [true, true, false]);
         assert!(ClientFilter::default().may_choose_of(StoreId(3)));
         assert!(!ids(&[b"-1"]).may_choose_of(StoreId(1)));
-    }
-
-    /// A filter that is not marked as Valkey's must mean the same to every version.
-    #[test]
-    fn filters_that_older_stores_do_not_know_are_marked() {
-        for (line, is_of_valkey) in [
-            ("list type normal", false),
-            ("list id 1 2", false),
-            ("list type normal id 1", true),
-            ("list id 1 id 2", true),
-            ("list type primary", true),
-            ("list user default", true),
-            ("kill 127.0.0.1:1", false),
-            (
-                "kill id 1 id 2 type master user u addr a laddr l skipme no maxage 1",
-                false,
-            ),
-            ("kill id 1 2", true),
-            ("kill type primary", true),
-            ("kill not-type normal", true),
-            ("kill name n", true),
-        ] {
-            let words = ["client"].into_iter().chain(line.split(' '));
-            let words: Vec<&[u8]> = words.map(str::as_bytes).collect();
-            let parse = if line.starts_with("list") {
-                ClientFilter::of_list
-            } else {
-                ClientFilter::of_kill
-            };
-            let filter = parse(&mut Args::of_subcommand(&words)).expect(line);
-            assert_eq!(filter.is_of_valkey, is_of_valkey, "{line}");
-        }
     }
 
     #[test]

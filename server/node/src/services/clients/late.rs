@@ -10,8 +10,7 @@ use storage::ids::StoreId;
 
 use super::pause::SETTLE_LIMIT;
 use super::{TIMEOUT, command};
-use crate::rpc::NoAnswer;
-use crate::rpc::marks::CLIENTS;
+use crate::rpc::remote::run_on_clients;
 use crate::services::Shared;
 use crate::store::pause::PauseMode;
 
@@ -22,8 +21,22 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub struct Late(Mutex<BTreeMap<StoreId, Instant>>);
 
+/// Arranges to notify the nodes that did not answer, until the pause would have ended.
+pub(super) fn notify_silent<R>(
+    shared: &Arc<Shared>,
+    answers: &[(StoreId, Option<R>)],
+    pause: Option<(PauseMode, Instant)>,
+) {
+    let Some((_, until)) = pause else {
+        return;
+    };
+    for (store, _) in answers.iter().filter(|(_, answer)| answer.is_none()) {
+        notify(shared, *store, until);
+    }
+}
+
 /// Notifies a node as soon as it answers, unless `until` passes first.
-pub(super) fn notify(shared: &Arc<Shared>, store: StoreId, until: Instant) {
+fn notify(shared: &Arc<Shared>, store: StoreId, until: Instant) {
     let known = {
         let mut late = shared.late.0.lock();
         let latest = late.get(&store).map_or(until, |known| until.max(*known));
@@ -83,7 +96,10 @@ async fn say(shared: &Shared, store: StoreId, paused: Option<(PauseMode, Instant
         None => "client unpause".to_owned(),
     };
     let args: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
-    let (rpc, limit) = (command(shared, CLIENTS, &args), SETTLE_LIMIT + TIMEOUT);
+    let (rpc, limit) = (
+        command(shared, run_on_clients, &args),
+        SETTLE_LIMIT + TIMEOUT,
+    );
     let answers = rpc.call_each(&shared.store, &[store], Some(limit)).await;
-    !answers.contains(&(store, Err(NoAnswer::Silent)))
+    answers.iter().all(|(_, answer)| answer.is_some())
 }

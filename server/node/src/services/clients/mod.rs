@@ -14,7 +14,6 @@
 //! | `filter` | which connections a command selects |
 //! | `line` | the line of a connection |
 //! | `pause` | a pause that holds for all nodes, even unreachable ones |
-//! | `unlogged` | a pause without the log, while a member runs an older version |
 //! | `late` | notifies nodes of an unlogged pause when they answer again |
 
 pub mod line;
@@ -24,7 +23,6 @@ mod drain;
 mod filter;
 mod late;
 mod pause;
-mod unlogged;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,10 +32,13 @@ use prost::Message;
 use storage::ids::StoreId;
 
 use super::Shared;
-use crate::rpc::marks::{CLIENTS, LIST_CLIENTS};
-use crate::rpc::{self, Answer, Method, NoAnswer, Rpc};
+use crate::rpc::Rpc;
+use crate::rpc::remote::{list_clients, run_on_clients};
+use bytes::Bytes;
+use storage::ids::{FIRST_REGION, RegionId};
+use storage::proto::remote::ClientsQuery;
 
-pub use command::{ClientCommand, arrived};
+pub use command::{ClientCommand, arrived, own_list};
 pub(crate) use drain::held_until;
 pub use drain::{WriteHold, drain};
 pub use filter::ClientFilter;
@@ -65,7 +66,7 @@ pub async fn list(asked: ClientsCommand<'_>, filter: &ClientFilter) -> String {
     let own = command::list(asked.shared, filter, Some(asked.by));
     let mut lists = vec![(asked.shared.store.id, own)];
     let others = asked.others(|store| filter.may_choose_of(store));
-    for (store, answer) in asked.ask(LIST_CLIENTS, &others, TIMEOUT).await {
+    for (store, answer) in asked.ask(list_clients, &others, TIMEOUT).await {
         lists.push((store, answer.unwrap_or_default()));
     }
     lists.sort_unstable_by_key(|(store, _)| *store);
@@ -99,23 +100,18 @@ impl ClientsCommand<'_> {
     }
 
     /// Sends the command to `stores`, and logs a warning for each node that it has not reached.
-    async fn ask<R>(
+    async fn ask<R: Message + Default>(
         &self,
-        method: Method<R>,
+        method: fn(RegionId, ClientsQuery) -> Rpc<R>,
         stores: &[StoreId],
         timeout: Duration,
-    ) -> Vec<(StoreId, Answer<R>)> {
+    ) -> Vec<(StoreId, Option<R>)> {
         let (own, command) = (&self.shared.store, command(self.shared, method, self.args));
         let answers = command.call_each(own, stores, Some(timeout)).await;
-        for (store, answer) in &answers {
-            let why = match answer {
-                Ok(_) => continue,
-                Err(NoAnswer::Silent) => "it does not answer",
-                Err(NoAnswer::Older) => "its version does not support this command",
-            };
+        for (store, _) in answers.iter().filter(|(_, answer)| answer.is_none()) {
             let name = String::from_utf8_lossy(self.args[1]).to_ascii_uppercase();
             LEFT_OUT.warn(
-                format!("CLIENT {name} may not have reached the clients of node {store}: {why}"),
+                format!("CLIENT {name} may not have reached the clients of node {store}: it does not answer"),
                 format!("sent by client {}", self.by),
             );
         }
@@ -124,30 +120,21 @@ impl ClientsCommand<'_> {
 
     /// Returns the sum of the numbers that `stores` respond with.
     async fn count(&self, stores: &[StoreId]) -> u64 {
-        let answers = self.ask(CLIENTS, stores, TIMEOUT).await.into_iter();
-        answers.filter_map(|(_, answer)| answer.ok()?).sum()
+        let answers = self.ask(run_on_clients, stores, TIMEOUT).await.into_iter();
+        answers
+            .filter_map(|(_, it)| it)
+            .flat_map(|it| it.numbers)
+            .sum()
     }
 }
 
-/// Builds a request: the command, then the newest logged pause that this node knows. An older version reads only the command.
-fn command<R>(shared: &Shared, method: Method<R>, args: &[&[u8]]) -> Rpc<R> {
-    let known = shared.store.pause.known().encode_to_vec();
-    method.with(rpc::commands(&[args, &[&known]]))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::region::batch::BatchProperties;
-
-    #[test]
-    fn an_older_version_refuses_what_it_does_not_know() {
-        for words in [&["client", "list"][..], &["client", "hold-back", "1"]] {
-            let args: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-            assert!(
-                BatchProperties::of(&rpc::commands(&[&args, &[b""]])).is_err(),
-                "{words:?}"
-            );
-        }
-    }
+/// Builds the call for a command.
+fn command<R>(
+    shared: &Shared,
+    method: fn(RegionId, ClientsQuery) -> Rpc<R>,
+    args: &[&[u8]],
+) -> Rpc<R> {
+    let args = args.iter().copied().map(Bytes::copy_from_slice).collect();
+    let pause = Some(shared.store.pause.known());
+    method(FIRST_REGION, ClientsQuery { args, pause })
 }

@@ -17,19 +17,18 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base::session::Client;
 use commands::error::{CommandError, CommandResult};
-use storage::level::PAUSES;
 use storage::proto::command::{PauseChange, Request};
 use tokio::time::{sleep, timeout};
 
 use super::super::users;
 use super::command::LEARN;
-use super::{ClientsCommand, TIMEOUT, command, unlogged};
-use crate::region::failure::{self, Failure, Refusal};
-use crate::rpc::marks::CLIENTS;
+use super::{ClientsCommand, TIMEOUT, command, late};
+use crate::region::failure::{self, Failure};
+use crate::rpc::remote::run_on_clients;
 use crate::services::Shared;
 use crate::store::pause::{self, ANY_VERSION, PauseMode};
 
@@ -48,24 +47,15 @@ const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time between two attempts to log the entry.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Why a change is not known to be in the log.
-enum NotLogged {
-    /// A member's version does not execute it.
-    Older,
-    /// The write failed with this error.
-    Failed(String),
-}
-
 /// Pauses the clients of all nodes. Returns an error if some clients may not be paused.
 pub async fn pause(asked: ClientsCommand<'_>, mode: PauseMode, length: Duration) -> CommandResult {
-    let (shared, begun) = (asked.shared, Instant::now());
-    pause::begin(&shared.store, mode, length, &[], ANY_VERSION);
-    let timeout = match shared.regions.root().level() >= PAUSES {
-        true => BRIEF_TIMEOUT,
-        false => SETTLE_LIMIT + TIMEOUT,
-    };
+    let shared = asked.shared;
+    pause::begin(&shared.store, mode, length, ANY_VERSION);
     let others = asked.others(|_| true);
-    let (answers, ()) = tokio::join!(asked.ask(CLIENTS, &others, timeout), settled(shared));
+    let (answers, ()) = tokio::join!(
+        asked.ask(run_on_clients, &others, BRIEF_TIMEOUT),
+        settled(shared)
+    );
     if shared.store.cluster_enabled {
         return Ok(());
     }
@@ -74,19 +64,12 @@ pub async fn pause(asked: ClientsCommand<'_>, mode: PauseMode, length: Duration)
         all: mode == PauseMode::All,
         length_ms: length.as_millis() as u64,
     };
-    let Err(not_logged) = log(shared, change).await else {
-        let change = command(shared, CLIENTS, &[b"client", LEARN]);
-        let lease = users::lease(shared);
-        change.until_all_have(&shared.store, lease).await;
+    let Err(why) = log(shared, change).await else {
+        let change = command(shared, run_on_clients, &[b"client", LEARN]);
+        change.until_all_have(&shared.store, users::LEASE).await;
         return Ok(());
     };
-    unlogged::notify_later(shared, &answers, shared.store.pause.present());
-    let left = length.saturating_sub(begun.elapsed());
-    let why = match not_logged {
-        NotLogged::Older if unlogged::cover(shared, &answers, mode, left).await => return Ok(()),
-        NotLogged::Older => "it does not answer".to_owned(),
-        NotLogged::Failed(why) => why,
-    };
+    late::notify_silent(shared, &answers, shared.store.pause.present());
     Err(CommandError::reply(format!(
         "ERR The leader was not reached, so its clients may still write. Clients of the reachable nodes are paused ({why})"
     )))
@@ -104,23 +87,25 @@ pub async fn unpause(asked: ClientsCommand<'_>) -> CommandResult {
         ..PauseChange::default()
     };
     let logged = log(shared, change).await;
-    let answers = asked.ask(CLIENTS, &asked.others(|_| true), TIMEOUT).await;
+    let answers = asked
+        .ask(run_on_clients, &asked.others(|_| true), TIMEOUT)
+        .await;
     if logged.is_err() {
-        unlogged::notify_later(shared, &answers, ended);
+        late::notify_silent(shared, &answers, ended);
     }
-    match logged {
-        Ok(()) | Err(NotLogged::Older) => Ok(()),
-        Err(NotLogged::Failed(why)) => Err(CommandError::reply(format!(
+    logged.map_err(|why| {
+        CommandError::reply(format!(
             "ERR The leader was not reached, so clients may still be paused ({why})"
-        ))),
-    }
+        ))
+    })
 }
 
-/// Sends a change through the log, and learns the result.
-async fn log(shared: &Shared, change: PauseChange) -> Result<(), NotLogged> {
+/// Sends a change through the log, and learns the result. The error says why it is not known to be there.
+async fn log(shared: &Shared, change: PauseChange) -> Result<(), String> {
+    let text = |failure| failure::text(&failure);
+    shared.regions.until_floor().await.map_err(text)?;
     let request = Request {
         pause_change: Some(Box::new(change)),
-        needs_level: PAUSES.0,
         ..Request::default()
     };
     // Repeating a change is harmless. So it goes to a new leader at once, whatever the last leader did with it.
@@ -135,22 +120,16 @@ async fn log(shared: &Shared, change: PauseChange) -> Result<(), NotLogged> {
                 sent = shared.regions.propose_at(leader, Request { made_for, ..request.clone() }) => match sent {
                     Ok(response) => return Ok(response),
                     Err(Failure::TryAgain { .. } | Failure::Unknown) => sleep(RETRY_INTERVAL).await,
-                    Err(Failure::Refused(Refusal::Remote(_))) => return Err(NotLogged::Older),
-                    Err(failure) => return Err(NotLogged::Failed(failure::text(&failure))),
+                                        Err(failure) => return Err(text(failure)),
                 },
                 Ok(()) = leaders.changed() => {}
             }
         }
     };
-    let late = |_| NotLogged::Failed("no majority answers".to_owned());
+    let late = |_| "no majority answers".to_owned();
     let response = timeout(LOG_TIMEOUT, tries).await.map_err(late)??;
-    // A leader of the first release runs it as a batch without commands, and returns no pause.
-    pause::learn(&shared.store, &*response.pause.ok_or(NotLogged::Older)?);
-    shared
-        .regions
-        .spread_catalog()
-        .await
-        .map_err(|failure| NotLogged::Failed(failure::text(&failure)))
+    pause::learn(&shared.store, &response.pause.unwrap_or_default());
+    shared.regions.spread_catalog().await.map_err(text)
 }
 
 /// A pause of the data commands on this node alone, for a node whose data is about to be replaced. It ends when this is dropped.

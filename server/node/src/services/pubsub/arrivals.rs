@@ -5,11 +5,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use storage::proto::command::Request;
+use bytes::Bytes;
+use storage::ids::RegionId;
+use storage::proto::remote::Numbers;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use transport::ForwardReply;
 
 use super::{starts, wire};
+use crate::rpc::Method;
 use crate::services::Shared;
 
 /// With at most this many clients, delivery to all mailboxes is quick enough for the receiving thread.
@@ -24,19 +27,25 @@ pub(super) struct ArrivalQueue {
 }
 
 /// A request with the time at which it came.
-type Arrival = (Request, Instant, ForwardReply);
+type Arrival = (Bytes, Instant, Method<Numbers>, ForwardReply);
 
 /// Answers a request, at once or later. Called on the thread of the links only.
-pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
-    if wire::asks_for_newest(&request) {
-        return starts::answer(shared, &request, reply);
+pub fn arrived(
+    shared: &Arc<Shared>,
+    region: RegionId,
+    batch: Bytes,
+    method: Method<Numbers>,
+    reply: ForwardReply,
+) {
+    if wire::asks_for_newest(&batch) {
+        return starts::answer(shared, region, method, reply);
     }
     let (arrivals, now) = (&shared.pubsub.arrivals, Instant::now());
     // No request may overtake another.
     let is_idle =
         arrivals.waiting.load(Ordering::Acquire) == 0 && !shared.pubsub.order.has_delayed();
     if is_idle && shared.clients.len() <= BRIEF_UP_TO_CLIENTS {
-        return reply(Ok(wire::run_here(shared, &request, now)));
+        return reply(Ok(method.respond(wire::run_here(shared, &batch, now))));
     }
     arrivals.waiting.fetch_add(1, Ordering::AcqRel);
     let queue = arrivals.queue.get_or_init(|| {
@@ -46,12 +55,12 @@ pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
         queue
     });
     // Sending fails when the process ends. The other node then learns that the outcome of its request is unknown.
-    let _ = queue.send((request, now, reply));
+    let _ = queue.send((batch, now, method, reply));
 }
 
 async fn serve(shared: Arc<Shared>, mut requests: UnboundedReceiver<Arrival>) {
-    while let Some((request, arrived, reply)) = requests.recv().await {
-        let response = wire::run_here(&shared, &request, arrived);
+    while let Some((batch, arrived, method, reply)) = requests.recv().await {
+        let response = method.respond(wire::run_here(&shared, &batch, arrived));
         shared
             .pubsub
             .arrivals

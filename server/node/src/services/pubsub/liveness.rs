@@ -24,13 +24,11 @@ use base::notify::pubsub::MessageOrigin;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use storage::ids::StoreId;
-use storage::level::SHORT_WAITS;
 use transport::LinkEvent;
 
 use super::liveness_state::{LivenessAction, PeerLivenessState, RETURN_LIMIT};
 use super::wire;
-use crate::region::Region;
-use crate::rpc::{NoAnswer, SILENCE_LIMIT};
+use crate::rpc::SILENCE_LIMIT;
 use crate::services::Shared;
 
 /// The time between two attempts to notify a node that it has missed messages.
@@ -38,9 +36,6 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time between two checks by a waiting publisher.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-
-/// A node whose version lacks [`SHORT_WAITS`] notices a silence only when its link times out.
-const LINK_TIMEOUT: Duration = Duration::from_millis(3_500);
 
 // By the time publishers give up on a node, that node must have noticed the silence itself.
 const _: () = assert!(SILENCE_LIMIT.as_millis() > RETURN_LIMIT.as_millis());
@@ -74,13 +69,8 @@ impl PeerLiveness {
     }
 
     /// Waits until each node that has missed messages knows it, is gone, or has had time to notice.
-    pub(super) async fn until_all_are_aware(&self, root: &Region) {
-        // Only when a node is unaware: the level may need the Region's lock.
-        let limit = || match root.level() >= SHORT_WAITS {
-            true => SILENCE_LIMIT,
-            false => LINK_TIMEOUT,
-        };
-        while self.is_any_unaware(limit) {
+    pub(super) async fn until_all_are_aware(&self) {
+        while self.is_any_unaware() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -91,11 +81,11 @@ impl PeerLiveness {
         states.get(&store).is_some_and(PeerLivenessState::is_gone)
     }
 
-    fn is_any_unaware(&self, limit: impl Fn() -> Duration) -> bool {
+    fn is_any_unaware(&self) -> bool {
         let mut unaware = self.unaware.lock();
         unaware.retain(|store, since| {
             !self.is_gone(*store)
-                && since.elapsed() < limit()
+                && since.elapsed() < SILENCE_LIMIT
                 && self.behind.lock().contains_key(store)
         });
         !unaware.is_empty()
@@ -137,7 +127,7 @@ async fn notify(shared: Arc<Shared>, store: StoreId) {
         let reported = wire::missed()
             .call_each(&shared.store, &[store], None)
             .await;
-        let is_silent = reported.contains(&(store, Err(NoAnswer::Silent)));
+        let is_silent = reported.contains(&(store, None));
         let mut behind = behind.lock();
         if is_silent {
             behind.insert(store, LaggingPeer::Unreached);

@@ -53,13 +53,14 @@ use std::time::Instant;
 
 use base::notify::pubsub::{Broker, PubSubMessage, Space};
 use storage::ids::StoreId;
-use storage::level::ANNOUNCED_SUBSCRIBERS;
 
 use super::Shared;
 use crate::region::failure::{self, Failure};
-use crate::rpc::marks::Numbers;
-use crate::rpc::{Answer, NoAnswer, Rpc};
+use crate::rpc::Rpc;
 use order::DeliveryCondition;
+use prost::Message;
+use smallvec::SmallVec;
+use storage::proto::remote;
 
 pub use arrivals::arrived;
 pub use liveness::{have_missed, on_link_event, others_have_missed};
@@ -67,10 +68,13 @@ pub use order::until_delivered;
 pub use quiet::{Subscribing, announce_subscriber};
 pub use sequencer::{EventSequencer, follow_ends};
 pub use starts::{close_starts, start};
-pub use wire::has_messages;
+pub use wire::{has_messages, own_names};
 
 /// After this many deliveries a publisher yields, so that subscribers on its thread can write before their mailboxes grow further.
 const DELIVERIES_AT_ONCE: u64 = 1 << 18;
+
+/// A number for each message or name.
+pub type Numbers = SmallVec<u64, 1>;
 
 /// A node's Pub/Sub state: its own subscribers, and its view of the other nodes.
 #[derive(Debug, Default)]
@@ -135,19 +139,12 @@ async fn send(
     let sent = Instant::now();
     let mut others = shared.pubsub.liveness.reached(shared.store.others());
     let generation = shared.pubsub.quiet.skip(&mut others, sent);
-    let question = || {
-        let asks = shared
-            .regions
-            .root()
-            .machine()
-            .has_level(ANNOUNCED_SUBSCRIBERS);
-        wire::messages(messages, after, asks.then_some(shared.store.id))
-    };
+    let question = || wire::messages(messages, after, shared.store.id);
     let answers = ask(shared, &others, question).await;
     for (store, answer) in &answers {
         if answer
             .as_ref()
-            .is_ok_and(|it| it.get(messages.len()) == Some(&1))
+            .is_some_and(|it| it.numbers.get(messages.len()) == Some(&1))
         {
             shared.pubsub.quiet.note_promise(*store, generation);
         }
@@ -155,8 +152,7 @@ async fn send(
     for store in add(reached, answers) {
         liveness::missed(shared, store, sent);
     }
-    let root = shared.regions.root();
-    shared.pubsub.liveness.until_all_are_aware(root).await;
+    shared.pubsub.liveness.until_all_are_aware().await;
 }
 
 /// How many clients of all nodes each of these messages would reach.
@@ -184,7 +180,7 @@ pub async fn subscribers(shared: &Arc<Shared>, space: Space, names: &[&[u8]]) ->
 pub async fn names(shared: &Arc<Shared>, space: Space, pattern: Option<&[u8]>) -> Vec<Vec<u8>> {
     let mut all = shared.pubsub.broker.names(space, pattern);
     for (_, answer) in ask_others(shared, || wire::ask_for_names(space, pattern)).await {
-        all.extend(answer.unwrap_or_default());
+        all.extend(answer.unwrap_or_default().names.into_iter().map(Vec::from));
     }
     all.sort_unstable();
     all.dedup();
@@ -212,14 +208,13 @@ pub fn deliver(shared: &Shared, message: &PubSubMessage<'_>) -> u64 {
 }
 
 /// Adds the other nodes' responses to `numbers`. Returns the nodes that did not answer.
-fn add(numbers: &mut Numbers, answers: Vec<(StoreId, Answer<Numbers>)>) -> Vec<StoreId> {
+fn add(numbers: &mut Numbers, answers: Vec<(StoreId, Option<remote::Numbers>)>) -> Vec<StoreId> {
     let mut silent = Vec::new();
     for (store, answer) in answers {
-        // An older version has no subscribers.
-        if answer == Err(NoAnswer::Silent) {
+        if answer.is_none() {
             silent.push(store);
         }
-        for (sum, more) in numbers.iter_mut().zip(answer.unwrap_or_default()) {
+        for (sum, more) in numbers.iter_mut().zip(answer.unwrap_or_default().numbers) {
             *sum += more;
         }
     }
@@ -227,20 +222,20 @@ fn add(numbers: &mut Numbers, answers: Vec<(StoreId, Answer<Numbers>)>) -> Vec<S
 }
 
 /// Asks all other nodes at the same time, except nodes that are known to be unreachable or quiet.
-async fn ask_others<R>(
+async fn ask_others<R: Message + Default>(
     shared: &Arc<Shared>,
     question: impl FnOnce() -> Rpc<R>,
-) -> Vec<(StoreId, Answer<R>)> {
+) -> Vec<(StoreId, Option<R>)> {
     let mut others = shared.pubsub.liveness.reached(shared.store.others());
     shared.pubsub.quiet.skip(&mut others, Instant::now());
     ask(shared, &others, question).await
 }
 
-async fn ask<R>(
+async fn ask<R: Message + Default>(
     shared: &Shared,
     others: &[StoreId],
     question: impl FnOnce() -> Rpc<R>,
-) -> Vec<(StoreId, Answer<R>)> {
+) -> Vec<(StoreId, Option<R>)> {
     if others.is_empty() {
         return Vec::new();
     }

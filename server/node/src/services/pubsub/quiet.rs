@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout_at};
 
 use super::{liveness, wire};
-use crate::rpc::{NoAnswer, SILENCE_LIMIT};
+use crate::rpc::SILENCE_LIMIT;
 use crate::services::Shared;
 
 /// A node is not quiet for this long after a subscription. Clients that subscribe for each request would otherwise announce each time.
@@ -153,23 +153,14 @@ async fn announce(shared: Arc<Shared>, store: StoreId, deadline: Instant) {
         let answers = wire::announcement(shared.store.id)
             .call_each(&shared.store, &[store], None)
             .await;
-        match answers.into_iter().next().map(|(_, answer)| answer) {
-            Some(Err(NoAnswer::Silent))
-                if shared.pubsub.liveness.is_gone(store)
-                    || !shared.store.others().contains(&store) =>
-            {
-                break Some(Instant::now());
-            }
-            Some(Err(NoAnswer::Silent)) => {
-                sleep(RETRY_INTERVALS[usize::from(Instant::now() >= deadline)]).await
-            }
-            Some(Ok(ages_us)) => {
-                break ages_us
-                    .first()
-                    .and_then(|us| Instant::now().checked_sub(Duration::from_micros(*us)));
-            }
-            Some(Err(NoAnswer::Older)) | None => break None,
+        if let Some((_, Some(ages_us))) = answers.first() {
+            let age = ages_us.numbers.first().copied().map(Duration::from_micros);
+            break age.and_then(|age| Instant::now().checked_sub(age));
         }
+        if shared.pubsub.liveness.is_gone(store) || !shared.store.others().contains(&store) {
+            break Some(Instant::now());
+        }
+        sleep(RETRY_INTERVALS[usize::from(Instant::now() >= deadline)]).await;
     };
     if withheld.is_some_and(|at| at >= deadline) {
         let reason = format!("node {store} did not know of them");

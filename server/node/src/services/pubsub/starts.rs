@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 
 use base::notify::pubsub::{MessageOrigin, StartSpan, SubscriptionStart};
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
-use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::time::{sleep, timeout_at};
 use transport::{ForwardError, ForwardReply};
 
@@ -23,9 +22,10 @@ use super::{liveness, order, wire};
 use crate::region::Region;
 use crate::region::failure::{AGAIN, Failure, to_forward_error};
 use crate::route::Target;
-use crate::rpc::marks::{Numbers, PUBSUB};
+use crate::rpc::Method;
 use crate::services::Shared;
 use crate::services::feeds::{self, FeedListener};
+use storage::proto::remote::Numbers;
 
 /// How long a subscription waits for a leader: longer than an election takes.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -73,16 +73,16 @@ impl Newest {
         })
     }
 
-    fn into_response(self) -> RaftCmdResponse {
+    fn encode(self) -> Numbers {
         let (mut numbers, more) = (
-            Numbers::from([self.entry.get()]),
+            vec![self.entry.get()],
             [self.with_events.get(), self.last_region.get()],
         );
         if more != [0; 2] {
             numbers.extend(more);
             numbers.extend(self.regions.iter().map(|region| region.get()));
         }
-        PUBSUB.respond(numbers)
+        Numbers { numbers }
     }
 }
 
@@ -192,17 +192,14 @@ async fn ask(shared: &Shared, target: &Target, leader: StoreId) -> Result<Newest
     let replica = target.replica();
     let reported = if leader != shared.store.id && shared.store.transport().is_some() {
         let question = wire::ask_for_newest(target.id());
-        match question.call(&shared.store, leader).await {
-            Ok(numbers) => Newest::decode(numbers.into_iter()),
-            Err(ForwardError::Refused { .. }) => None,
-            Err(error) => return Err(error.into()),
-        }
+        let answer = question.call(&shared.store, leader).await?;
+        Newest::decode(answer.numbers.into_iter())
     } else {
         replica.and_then(|it| it.under_lease(|| Newest::of(it)))
     };
     match reported {
         Some(newest) => Ok(newest),
-        // This node leads, or the leader's version does not know the question.
+        // This node leads, and has no lease.
         None => Ok(catch_up(replica.ok_or(AGAIN)?).await?),
     }
 }
@@ -212,15 +209,15 @@ async fn catch_up(region: &Region) -> Result<Newest, raftstore::Error> {
 }
 
 /// Answers another node's question for the newest entry.
-pub(super) fn answer(shared: &Shared, question: &Request, reply: ForwardReply) {
-    let Some(region) = shared.regions.named_by(question) else {
+pub(super) fn answer(shared: &Shared, id: RegionId, method: Method<Numbers>, reply: ForwardReply) {
+    let Some(region) = shared.regions.get(id) else {
         return reply(Err(ForwardError::NotLeader { leader: None }));
     };
     if let Some(newest) = region.under_lease(|| Newest::of(&region)) {
-        return reply(Ok(newest.into_response()));
+        return reply(Ok(method.respond(newest.encode())));
     }
     shared.store.background.spawn(async move {
         let newest = catch_up(&region).await.map_err(to_forward_error);
-        reply(newest.map(Newest::into_response));
+        reply(newest.map(|it| method.respond(it.encode())));
     });
 }

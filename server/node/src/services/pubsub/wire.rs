@@ -1,4 +1,4 @@
-//! Messages and questions between nodes, in the framing of data commands.
+//! A batch of messages and questions between nodes. It has the framing of data commands, so messages are read where they arrive.
 //!
 //! | command | answer |
 //! |---|---|
@@ -9,7 +9,6 @@
 //! | `receivers` space channel | how many clients a message would reach |
 //! | `newest` | the index of an entry at least as new as all answered ones, in the request's Region; more in a sharded cluster (`starts`) |
 //! | `subscribers` space [name …] | for each name the number of subscribers |
-//! | `names` space [pattern] | names with subscribers |
 //! | `quiet` node | 1 if this node promises that node an announcement of its next subscriber, else 0 (`quiet`) |
 //! | `listens` node | how many microseconds ago a message was last withheld from that node, if any was. It is no longer quiet |
 //! | `missed` | nothing: the clients of this node have missed messages of the sender |
@@ -21,15 +20,19 @@ use std::time::{Duration, Instant};
 
 use base::notify::pubsub::{MessageOrigin, PubSubMessage, Space};
 use bytes::{Buf, BytesMut};
-use state_machine::{QuestionKind, RequestKind, framing};
+use state_machine::framing;
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
-use storage::proto::command::{RaftCmdResponse, Request};
+use storage::proto::command::Request;
 
 use super::order::{self, DeliveryCondition};
 use super::{liveness, quiet};
-use crate::rpc::marks::{Numbers, PUBSUB, PUBSUB_NAMES};
-use crate::rpc::{self, Rpc};
+use crate::rpc::Rpc;
+use crate::rpc::marks;
+use crate::rpc::remote::{get_channel_names, run_pubsub};
 use crate::services::Shared;
+use bytes::Bytes;
+use storage::proto::remote::node_query::Topic;
+use storage::proto::remote::{Names, NamesQuery, Numbers};
 
 const PUBLISH: &[u8] = b"publish";
 const SPUBLISH: &[u8] = b"spublish";
@@ -39,16 +42,15 @@ const AGE: &[u8] = b"age";
 const RECEIVERS: &[u8] = b"receivers";
 const NEWEST: &[u8] = b"newest";
 const SUBSCRIBERS: &[u8] = b"subscribers";
-const NAMES: &[u8] = b"names";
 const QUIET: &[u8] = b"quiet";
 const LISTENS: &[u8] = b"listens";
 const MISSED: &[u8] = b"missed";
 
-/// With a `publisher`, the answer also says whether the other node is quiet.
+/// The answer also says whether the other node is quiet.
 pub(super) fn messages(
     messages: &[PubSubMessage<'_>],
     after: &DeliveryCondition,
-    publisher: Option<StoreId>,
+    publisher: StoreId,
 ) -> Rpc<Numbers> {
     let mut commands = BytesMut::new();
     if let Some(origin) = after.origin {
@@ -75,21 +77,18 @@ pub(super) fn messages(
         };
         framing::push(&mut commands, &[name, message.channel, message.text]);
     }
-    if let Some(publisher) = publisher {
-        framing::push(&mut commands, &[QUIET, &publisher.get().to_le_bytes()]);
-    }
-    question(commands)
+    framing::push(&mut commands, &[QUIET, &publisher.get().to_le_bytes()]);
+    run_pubsub(FIRST_REGION, commands.freeze())
 }
 
-fn question(commands: BytesMut) -> Rpc<Numbers> {
-    PUBSUB.with(Request {
-        commands: commands.freeze(),
-        ..Request::default()
-    })
+fn single(region: RegionId, args: &[&[u8]]) -> Rpc<Numbers> {
+    let mut commands = BytesMut::new();
+    framing::push(&mut commands, args);
+    run_pubsub(region, commands.freeze())
 }
 
 pub(super) fn announcement(from: StoreId) -> Rpc<Numbers> {
-    PUBSUB.with(rpc::commands(&[&[LISTENS, &from.get().to_le_bytes()]]))
+    single(FIRST_REGION, &[LISTENS, &from.get().to_le_bytes()])
 }
 
 pub(super) fn ask_for_receivers(messages: &[PubSubMessage<'_>]) -> Rpc<Numbers> {
@@ -100,44 +99,49 @@ pub(super) fn ask_for_receivers(messages: &[PubSubMessage<'_>]) -> Rpc<Numbers> 
             &[RECEIVERS, &[message.space as u8], message.channel],
         );
     }
-    question(commands)
+    run_pubsub(FIRST_REGION, commands.freeze())
 }
 
 pub(super) fn ask_for_newest(region: RegionId) -> Rpc<Numbers> {
-    let mut request = rpc::commands(&[&[NEWEST]]);
-    if region != FIRST_REGION {
-        request.region = region.get();
-    }
-    PUBSUB.with(request)
+    single(region, &[NEWEST])
 }
 
 /// Whether a request of another node brings messages for subscribers.
 pub fn has_messages(request: &Request) -> bool {
-    matches!(
-        RequestKind::of(request),
-        RequestKind::Question(QuestionKind::PubSub)
-    ) && framing::iter(&request.commands)
-        .map_while(Result::ok)
-        .any(|args| matches!(args[..], [PUBLISH | SPUBLISH, ..]))
+    let Some(Topic::PubSub(batch)) = marks::any_topic_of(request) else {
+        return false;
+    };
+    let mut commands = framing::iter(&batch).map_while(Result::ok);
+    commands.any(|args| matches!(args[..], [PUBLISH | SPUBLISH, ..]))
 }
 
-pub(super) fn asks_for_newest(request: &Request) -> bool {
-    let first = framing::iter(&request.commands).next();
-    matches!(first, Some(Ok(args)) if args[..] == [NEWEST])
+pub(super) fn asks_for_newest(batch: &[u8]) -> bool {
+    matches!(framing::iter(batch).next(), Some(Ok(args)) if args[..] == [NEWEST])
 }
 
 pub(super) fn ask_for_subscribers(space: Space, names: &[&[u8]]) -> Rpc<Numbers> {
-    let head = [SUBSCRIBERS, &[space as u8]];
-    PUBSUB.with(rpc::commands(&[&[&head, names].concat()]))
+    single(
+        FIRST_REGION,
+        &[&[SUBSCRIBERS, &[space as u8]], names].concat(),
+    )
 }
 
-pub(super) fn ask_for_names(space: Space, pattern: Option<&[u8]>) -> Rpc<Vec<Vec<u8>>> {
-    let head = [NAMES, &[space as u8]];
-    PUBSUB_NAMES.with(rpc::commands(&[&[&head, pattern.as_slice()].concat()]))
+pub(super) fn ask_for_names(space: Space, pattern: Option<&[u8]>) -> Rpc<Names> {
+    let (space, pattern) = (space as u32, pattern.map(Bytes::copy_from_slice));
+    get_channel_names(FIRST_REGION, NamesQuery { space, pattern })
+}
+
+/// Answers [`ask_for_names`].
+pub fn own_names(shared: &Shared, query: &NamesQuery) -> Names {
+    let of_space = |space| shared.pubsub.broker.names(space, query.pattern.as_deref());
+    let names = space(&[query.space as u8]).into_iter().flat_map(of_space);
+    Names {
+        names: names.map(Bytes::from).collect(),
+    }
 }
 
 pub(super) fn missed() -> Rpc<Numbers> {
-    PUBSUB.with(rpc::commands(&[&[MISSED]]))
+    single(FIRST_REGION, &[MISSED])
 }
 
 fn space(byte: &[u8]) -> Option<Space> {
@@ -153,32 +157,21 @@ struct MessageHeader {
 }
 
 /// Runs another node's request.
-pub(super) fn run_here(
-    shared: &Arc<Shared>,
-    request: &Request,
-    arrived: Instant,
-) -> RaftCmdResponse {
-    let mut answer = Numbers::new();
+pub(super) fn run_here(shared: &Arc<Shared>, batch: &[u8], arrived: Instant) -> Numbers {
+    let mut numbers = Vec::new();
     let mut header = MessageHeader {
         arrived,
         age: Duration::ZERO,
         after: DeliveryCondition::default(),
     };
-    for args in framing::iter(&request.commands).map_while(Result::ok) {
-        // It is the only command of its request.
-        if let [NAMES, kind, ref pattern @ ..] = args[..]
-            && let Some(space) = space(kind)
-        {
-            let names = shared.pubsub.broker.names(space, pattern.first().copied());
-            return PUBSUB_NAMES.respond(names);
-        }
-        run(shared, &args, &mut header, &mut answer);
+    for args in framing::iter(batch).map_while(Result::ok) {
+        run(shared, &args, &mut header, &mut numbers);
     }
-    PUBSUB.respond(answer)
+    Numbers { numbers }
 }
 
 /// Runs one command. An unknown command comes from a newer version, and gets no answer.
-fn run(shared: &Arc<Shared>, args: &[&[u8]], header: &mut MessageHeader, answer: &mut Numbers) {
+fn run(shared: &Arc<Shared>, args: &[&[u8]], header: &mut MessageHeader, answer: &mut Vec<u64>) {
     let broker = &shared.pubsub.broker;
     let number = |mut bytes: &[u8]| bytes.try_get_u64_le().unwrap_or_default();
     match args {
@@ -242,36 +235,6 @@ fn run(shared: &Arc<Shared>, args: &[&[u8]], header: &mut MessageHeader, answer:
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::region::batch::BatchProperties;
-
-    #[test]
-    fn an_older_version_refuses_what_it_does_not_know() {
-        let message = PubSubMessage {
-            space: Space::Channels,
-            channel: b"c",
-            text: b"m",
-            origin: MessageOrigin::Now,
-        };
-        let mut after = DeliveryCondition::default();
-        after.entries.raise(FIRST_REGION, LogIndex(7));
-        let names = ask_for_names(Space::Patterns, None);
-        assert!(BatchProperties::of(&names.request(StoreId(1))).is_err());
-        for question in [
-            messages(&[message], &DeliveryCondition::default(), None),
-            messages(&[message], &after, Some(StoreId(1))),
-            announcement(StoreId(1)),
-            ask_for_receivers(&[message]),
-            ask_for_newest(FIRST_REGION),
-            ask_for_subscribers(Space::Channels, &[b"c"]),
-            missed(),
-        ] {
-            let request = question.request(StoreId(1));
-            assert!(
-                BatchProperties::of(&request).is_err(),
-                "it would get into the log"
-            );
-        }
-    }
 
     #[test]
     fn channel_spaces_round_trip() {

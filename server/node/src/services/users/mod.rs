@@ -1,8 +1,8 @@
 //! How a change of users reaches all nodes before it is acknowledged.
 //!
 //! **A change** is made by the client's node: it edits the newest users, and proposes the result on the condition that their version is
-//! still the same. So only hashes of passwords enter the log. It then announces the result to all other nodes. From
-//! [`BOUNDED_CATALOG`] on, both messages have only the changed users. A node that has missed an earlier change asks the leader.
+//! still the same. So only hashes of passwords enter the log. It then announces the result to all other nodes.
+//! Both messages have only the changed users. A node that has missed an earlier change asks the leader.
 //!
 //! **A lease** covers the nodes that do not answer. A node trusts its users for half a second after it has asked the leader for them, and
 //! the change waits that long. A node without the lease asks again before it runs a data command. It fetches the users themselves, so a
@@ -32,9 +32,8 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use keyspace::dataset::StoredUsers;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
-use storage::level::{BOUNDED_CATALOG, SHORT_WAITS, USERS};
+use storage::level::PREVIOUS;
 use storage::proto::command::{Request, UsersAction, UsersMessage};
-use storage::proto::store::Pause;
 use tokio::time::{Instant, sleep, timeout};
 
 pub use self::secrets::{confirm_caller, withhold_secrets};
@@ -43,7 +42,7 @@ use super::{Shared, clients};
 use crate::region::failure::{AGAIN, Failure};
 use crate::route::Target;
 use crate::rpc::Fallback;
-use crate::rpc::marks::SYNC_USERS;
+use crate::rpc::remote::sync_users;
 use crate::store::{pause, unreadable};
 use base::acl::{AclRefusal, Users};
 use base::config::Secret;
@@ -51,11 +50,12 @@ use base::session::{Client, Session};
 use commands::error::{CommandError, CommandResult};
 use os::beat;
 use raftstore::clock::monotonic_ns;
+use storage::proto::remote::UsersAnswer;
 
 /// How long a node trusts the leader's answer.
 const LEASE_NS: u64 = 500_000_000;
-/// The lease of a node whose version lacks [`SHORT_WAITS`].
-const LONG_LEASE_NS: u64 = 1_000_000_000;
+/// The lease of the other nodes, with a margin for the drift of clocks. It covers changes of the users and of the pause.
+pub(super) const LEASE: Fallback = Fallback::Lease(Duration::from_nanos(LEASE_NS + LEASE_NS / 10));
 /// After the leader has failed to answer, commands that need no leader do not ask it for this long.
 const GIVEN_UP_NS: u64 = 1_000_000_000;
 /// How long a change waits for a blocked client to apply it.
@@ -282,14 +282,11 @@ async fn fetch_from(
             version: shared.store.users.version(),
             ..StoredUsers::default()
         };
-        let mut request = request(UsersAction::Fetch, known);
-        if region != FIRST_REGION {
-            request.region = region.get();
-        }
-        let question = SYNC_USERS.with(request);
+        let question = sync_users(region, message(UsersAction::Fetch, known));
         let asked = question.call(&shared.store, leader);
-        let (paused, newer) = target.answer_of(leader, asked).await?;
-        paused.inspect(|known| pause::learn(&shared.store, known));
+        let answer = target.answer_of(leader, asked).await?;
+        (answer.pause).inspect(|known| pause::learn(&shared.store, known));
+        let newer = StoredUsers::decode(&answer.users);
         if newer.is_some_and(|users| !learn(shared, &users)) {
             return Err(AGAIN);
         }
@@ -308,20 +305,11 @@ fn learn(shared: &Shared, stored: &StoredUsers) -> bool {
     is_known.unwrap_or_else(unreadable)
 }
 
-/// Whether all members understand tables that have only changes, and enforce the limits.
-fn is_bounded(shared: &Shared) -> bool {
-    shared.regions.root().level() >= BOUNDED_CATALOG
-}
-
-fn request(action: UsersAction, StoredUsers { version, table }: StoredUsers) -> Request {
-    let message = UsersMessage {
+fn message(action: UsersAction, StoredUsers { version, table }: StoredUsers) -> UsersMessage {
+    UsersMessage {
         action: action.into(),
         version,
         table,
-    };
-    Request {
-        users: Some(Box::new(message)),
-        ..Request::default()
     }
 }
 
@@ -330,7 +318,7 @@ pub async fn answer(
     shared: &Shared,
     message: &UsersMessage,
     region: RegionId,
-) -> raftstore::Result<(Option<Pause>, Option<StoredUsers>)> {
+) -> raftstore::Result<UsersAnswer> {
     let (version, table) = (message.version, message.table.clone());
     let newer = if message.action() == UsersAction::Announce {
         if !learn(shared, &StoredUsers { version, table }) {
@@ -343,10 +331,13 @@ pub async fn answer(
         until_connections_follow(shared).await;
         None
     } else {
-        catch_up_by(shared, region.max(FIRST_REGION)).await?;
+        catch_up_by(shared, region).await?;
         shared.store.users.newer_than(version)
     };
-    Ok((Some(shared.store.pause.known()), newer))
+    Ok(UsersAnswer {
+        pause: Some(shared.store.pause.known()),
+        users: newer.map(|it| it.encode()).unwrap_or_default(),
+    })
 }
 
 /// Changes the users. When this returns, the change holds on every node. `edit` may run several times.
@@ -357,9 +348,7 @@ pub async fn change<T>(
     let checked = |users: &mut Users| {
         let before = users.clone();
         let result = edit(users)?;
-        if is_bounded(shared) {
-            users.check_limits(&before)?;
-        }
+        users.check_limits(&before)?;
         if files::may_be_edited(shared) {
             users.mark_replaced(&before);
         }
@@ -373,30 +362,14 @@ async fn change_without_limits<T>(
     shared: &Shared,
     edit: impl Fn(&mut Users) -> CommandResult<T>,
 ) -> CommandResult<T> {
-    shared.regions.require(USERS, "users").await?;
     let result = commit(shared, edit).await?;
     let (directory, newest) = (&shared.store.users, shared.store.users.newest());
-    let users = match is_bounded(shared) {
-        // Without a change, it announces only the version.
-        true => directory
-            .last_change()
-            .unwrap_or_else(|| newest.encode_since(&newest)),
-        false => newest.encode(),
-    };
-    let change = SYNC_USERS.with(request(UsersAction::Announce, users));
-    change.until_all_have(&shared.store, lease(shared)).await;
+    // Without a change, it announces only the version.
+    let users = (directory.last_change()).unwrap_or_else(|| newest.encode_since(&newest));
+    let change = sync_users(FIRST_REGION, message(UsersAction::Announce, users));
+    change.until_all_have(&shared.store, LEASE).await;
     until_connections_follow(shared).await;
     Ok(result)
-}
-
-/// The lease of the other nodes. It covers changes of the users and of the pause.
-pub(super) fn lease(shared: &Shared) -> Fallback {
-    let lease_ns = match shared.regions.root().level() >= SHORT_WAITS {
-        true => LEASE_NS,
-        false => LONG_LEASE_NS,
-    };
-    // With a margin for the drift of clocks.
-    Fallback::Lease(Duration::from_nanos(lease_ns + lease_ns / 10))
 }
 
 /// Waits for the connections that must apply a change before their next command. Blocked clients that have lost their rights leave the
@@ -430,22 +403,20 @@ async fn commit<T>(
         if users == *before && !is_unreplicated(&users) {
             return Ok(result);
         }
-        let (stored, least) = match is_bounded(shared) {
-            true => (users.encode_since(&before), BOUNDED_CATALOG),
-            false => (users.encode(), USERS),
-        };
+        let stored = users.encode_since(&before);
         // Every replica would stop at an entry that does not decode.
         if before.after(&stored).ok().flatten().as_ref() != Some(&users) {
             return Err(CommandError::reply("ERR these rules cannot be stored"));
         }
         let selectors = users.named_in(&stored).flat_map(|user| user.selectors());
         let level = selectors
-            .map(|selector| selector.needs_level())
-            .fold(least, Ord::max);
+            .map(|it| it.needs_level())
+            .fold(PREVIOUS, Ord::max);
         let request = Request {
             needs_level: level.0,
             takes_long: true,
-            ..request(UsersAction::Replace, stored.clone())
+            users: Some(Box::new(message(UsersAction::Replace, stored.clone()))),
+            ..Request::default()
         };
         if shared.regions.log(request).await?.replies == ":1\r\n" {
             let may_revoke = stored.base().is_none()

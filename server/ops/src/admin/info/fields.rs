@@ -107,8 +107,8 @@ pub(super) fn escape(key: &[u8]) -> String {
     text.replace(',', r"\x2c").replace('=', r"\x3d")
 }
 
-pub(super) fn modules(facts: &Facts<'_>, text: &mut Text) {
-    for (name, version) in version::modules(facts.root().level()) {
+pub(super) fn modules(_: &Facts<'_>, text: &mut Text) {
+    for (name, version) in version::MODULES {
         let value =
             format!("name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]");
         text.field("module", value);

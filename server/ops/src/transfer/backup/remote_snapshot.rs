@@ -98,7 +98,7 @@ impl<'s> CheckpointSource<'s> {
 }
 
 impl RemoteSnapshot<'_> {
-    fn ask<R>(&self, question: Rpc<R>) -> anyhow::Result<R> {
+    fn ask<R: prost::Message + Default>(&self, question: Rpc<R>) -> anyhow::Result<R> {
         Ok(block_on(question.call(&self.shared.store, self.host))?.map_err(host_is_gone)?)
     }
 

@@ -50,7 +50,7 @@ impl ImportBatch {
             commands: BytesMut::with_capacity(BATCH_BYTES + BATCH_BYTES / 4),
             keys: 0,
             goes_on: false,
-            needs_level: level::FIRST,
+            needs_level: level::PREVIOUS,
             position: 0,
         }
     }

@@ -36,16 +36,6 @@ impl Scratch {
         maxmemory_bytes: u64,
         unix_now_ms: u64,
     ) -> storage::Result<Self> {
-        Self::open_at(level::NEWEST, engine, maxmemory_bytes, unix_now_ms)
-    }
-
-    /// Like [`Self::open`], for commands that must behave as at `level`.
-    pub(crate) fn open_at(
-        level: level::Level,
-        engine: Arc<dyn Engine>,
-        maxmemory_bytes: u64,
-        unix_now_ms: u64,
-    ) -> storage::Result<Self> {
         let scratch = Self {
             data: Offline::open(FIRST_REGION, engine, [0; 16], maxmemory_bytes)?,
             json_module: None,
@@ -53,7 +43,7 @@ impl Scratch {
             opened: (Instant::now(), unix_now_ms),
         };
         scratch.apply(RaftCmdRequest {
-            raise_level: level.0,
+            raise_level: level::NEWEST.0,
             ..RaftCmdRequest::default()
         })?;
         Ok(scratch)

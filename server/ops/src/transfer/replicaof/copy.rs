@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 
 use super::entries::EntryProposer;
 use super::functions::Functions;
-use super::{Stuck, UNKNOWN_STREAM, json, origin};
+use super::{Stuck, UNKNOWN_STREAM, origin};
 use crate::transfer::import::feed::ImportReader;
 use crate::transfer::import::{BATCHES_AHEAD, ImportBatch, batches_under_way};
 
@@ -111,7 +111,7 @@ pub(super) fn run(
         origin::check((&old.id, old_keys), (&position.id, extras.keys))?;
     }
     let reported = Primary {
-        position: Some(json::for_entry(&position, entries.level())),
+        position: Some(position.clone()),
         ..Primary::default()
     };
     let functions = match entries.primary.is_of_cluster() {
@@ -191,9 +191,7 @@ fn propose(
         };
         ensure!(
             batch.needs_level <= entries.level(),
-            Stuck::at(
-                "the primary has keys, such as JSON documents or Bloom filters, that need a version that not all nodes here run yet"
-            )
+            Stuck::at("the primary has keys that need a version that not all nodes here run yet")
         );
         if shown.elapsed() >= PROGRESS_INTERVAL {
             shown = Instant::now();

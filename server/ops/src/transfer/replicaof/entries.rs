@@ -9,7 +9,7 @@ use node::region::{Region, ResponseFuture};
 use node::services::Shared;
 use state_machine::framing;
 use storage::ids::RegionId;
-use storage::level::{BOUNDED_COMMANDS, CLUSTER_COPIES, EXACT_LINK, Level, REPLICATION};
+use storage::level::{Level, PREVIOUS};
 use storage::proto::command::{PrimaryAction, RaftCmdResponse, ReplicationEntry, Request};
 use storage::proto::store::{Primary, StreamPosition};
 
@@ -56,12 +56,7 @@ impl<'a> EntryProposer<'a> {
 
     /// The level in force. No entry may hold a command that needs a higher one.
     pub(super) fn level(&self) -> Level {
-        self.region.level()
-    }
-
-    /// Whether all members stop at a command that fails.
-    pub(super) fn are_exact(&self) -> bool {
-        self.level() >= EXACT_LINK
+        self.region.level().max(PREVIOUS)
     }
 
     /// Replicates why the link is down, if this node still can.
@@ -73,7 +68,7 @@ impl<'a> EntryProposer<'a> {
         self.end(PrimaryAction::Disconnect, reported);
     }
 
-    /// Replicates why the link must stay down. Needs [`Self::are_exact`].
+    /// Replicates why the link must stay down.
     pub(super) fn stop(self, error: String) {
         let reported = Primary {
             link: self.link,
@@ -123,11 +118,9 @@ impl<'a> EntryProposer<'a> {
                 ..Primary::default()
             };
             let mut next = entry(PrimaryAction::Stream, reported);
-            if self.level() >= BOUNDED_COMMANDS {
-                let ends = starts.iter().skip(1).chain([&end.offset]);
-                let bytes = starts.iter().zip(ends).map(|(start, end)| end - start);
-                next.stream_bytes = bytes.map(|bytes| bytes as u32).collect();
-            }
+            let ends = starts.iter().skip(1).chain([&end.offset]);
+            let bytes = starts.iter().zip(ends).map(|(start, end)| end - start);
+            next.stream_bytes = bytes.map(|bytes| bytes as u32).collect();
             self.propose_entry(next, db, commands.clone())?;
             self.wait(0)?;
             let primary = self.region.primary().filter(|it| it.link == self.link);
@@ -181,7 +174,6 @@ impl<'a> EntryProposer<'a> {
             db,
             commands,
             takes_long: true,
-            needs_level: REPLICATION.0,
             region: if self.primary.is_of_cluster() {
                 self.region.id().get()
             } else {
@@ -210,7 +202,6 @@ pub(super) async fn execute(
         },
         commands: commands.freeze(),
         takes_long: true,
-        needs_level: CLUSTER_COPIES.0,
         primary: Some(Box::new(entry(PrimaryAction::Functions, primary.name()))),
         ..Request::default()
     };

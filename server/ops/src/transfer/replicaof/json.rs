@@ -9,8 +9,8 @@ use keyspace::types::json::ALTERED;
 use os::outbound::Outbound;
 use resp::Frame;
 use state_machine::Call;
-use storage::level::{EXACT_JSON, Level};
-use storage::proto::store::{JsonModule, StreamPosition};
+use storage::level::Level;
+use storage::proto::store::JsonModule;
 
 use super::Stuck;
 
@@ -46,14 +46,6 @@ pub(super) fn check_path_creation(
     Ok(())
 }
 
-/// The position for an entry at `level`. Older members would drop the module.
-pub(super) fn for_entry(position: &StreamPosition, level: Level) -> StreamPosition {
-    StreamPosition {
-        json_module: position.json_module.filter(|_| level >= EXACT_JSON),
-        ..position.clone()
-    }
-}
-
 /// Fails if this write could have another result here than on the primary, and applying the entry would not detect that.
 pub(super) fn check(
     call: &Call<'_>,
@@ -62,15 +54,10 @@ pub(super) fn check(
 ) -> anyhow::Result<()> {
     let spec = &call.command.spec;
     if spec.group == Group::Json {
-        match module {
-            None if level >= EXACT_JSON => bail!(
-                "the primary has sent a JSON write, and does not report which module it has. Allow INFO for masteruser"
-            ),
-            Some(module) if level < EXACT_JSON && module.keeps_empty_root() => bail!(
-                "JSON writes of Valkey and Redis Stack need a version that not all nodes here run yet"
-            ),
-            _ => {}
-        }
+        ensure!(
+            module.is_some(),
+            "the primary has sent a JSON write, and does not report which module it has. Allow INFO for masteruser"
+        );
     } else if let ("restore", [_, key, _, payload, ..]) = (spec.name, call.args)
         && module == Some(JsonModule::VALKEY)
         && matches!(rdb::restore(payload, level), Ok(Value::Json(root)) if root.is_altered())

@@ -59,7 +59,6 @@ use os::beat;
 use os::outbound::Outbound;
 use raftstore::region_span;
 use storage::ids::RegionId;
-use storage::level::REDIS_8;
 use storage::proto::shard::Master;
 use storage::proto::store::{JsonModule, Primary, StreamPosition};
 
@@ -212,7 +211,7 @@ fn follow(shared: &Shared, region: &Region) {
         };
         let text = format!("{error:#}").replace(char::is_control, " ");
         match error.downcast() {
-            Ok(Stuck(cause)) => stop(entries, cause),
+            Ok(Stuck(cause)) => entries.stop(cause),
             Err(_) if current().is_some_and(|now| now.error != text) => {
                 let Primary { host, port, .. } = &entries.primary;
                 tracing::warn!("REPLICAOF {host} {port}: {text}");
@@ -227,26 +226,6 @@ fn follow(shared: &Shared, region: &Region) {
                 interval = RETRY_INTERVAL;
             }
         }
-    }
-}
-
-/// Stops the link for all members, as far as their level allows.
-fn stop(entries: EntryProposer<'_>, cause: String) {
-    if entries.are_exact() {
-        entries.stop(cause);
-    } else if entries
-        .region
-        .primary()
-        .is_some_and(|primary| primary.is_stopped())
-    {
-        entries.disconnect(format!("{cause}, and later writes may be executed"));
-    } else {
-        // At this level the record cannot hold a stop. The position is still right, so each new connection fails at the same place.
-        let error = format!(
-            "{cause}. Remove the cause on the primary, then send REPLICAOF NO ONE and REPLICAOF again"
-        );
-        tracing::error!("REPLICAOF: {error}");
-        entries.disconnect(error);
     }
 }
 
@@ -267,11 +246,9 @@ fn run_link(
     let modules = json::ask_modules(&mut server)?;
     let json_module = modules.iter().find_map(|it| JsonModule::of_info(it));
     let has_search = modules.iter().any(|it| it.starts_with("name=search,"));
-    let level = entries.level();
     let ask_indexes = || match has_search {
         true => indexes::ask(
             &mut login::connect(shared, (host, port), timeout, is_wanted)?,
-            level,
             &shared.store.config.snapshot(),
             primary.is_of_cluster(),
         ),
@@ -365,10 +342,17 @@ fn introduce(entries: &EntryProposer<'_>, server: &mut Outbound<'_>) -> anyhow::
     };
     let _refused_or_not = server.call(&["REPLCONF", "version", version])?;
     let own = own_capability(shared);
-    let mut capabilities = vec!["REPLCONF", "capa", "eof", "capa", "psync2", "capa", &own];
-    if shared.regions.root().level() >= REDIS_8 {
-        capabilities.extend(["capa", READS_REDIS_8]);
-    }
+    let capabilities = [
+        "REPLCONF",
+        "capa",
+        "eof",
+        "capa",
+        "psync2",
+        "capa",
+        &own,
+        "capa",
+        READS_REDIS_8,
+    ];
     match server.call(&capabilities)? {
         Err(error) if error.contains("cannot copy itself") => bail!("REPLCONF is refused: {error}"),
         _ => Ok(keep_alive),

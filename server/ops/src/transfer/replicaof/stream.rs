@@ -12,7 +12,7 @@ use keyspace::rdb::NewerFeature;
 use os::outbound::Outbound;
 use resp::{Limits, Request, RequestParser};
 use state_machine::{Call, Replicated, framing};
-use storage::level::{self, EXACT_LINK, Level};
+use storage::level::{self, Level};
 use storage::proto::store::StreamPosition;
 
 use super::entries::EntryProposer;
@@ -60,7 +60,7 @@ pub(super) fn run(
         let has_news = splitter.whole.offset > executed.offset || acknowledged.is_none();
         if has_news {
             let (commands, starts) = splitter.take_whole();
-            let end = json::for_entry(&splitter.whole, splitter.level);
+            let end = splitter.whole.clone();
             entries.stream(executed.db, commands, &starts, end)?;
             executed.clone_from(&splitter.whole);
         }
@@ -125,7 +125,7 @@ impl Splitter {
             whole: position,
             whole_bytes: 0,
             in_transaction: false,
-            level: level::FIRST,
+            level: level::PREVIOUS,
             precheck: Precheck::default(),
             is_of_cluster: false,
         }
@@ -189,7 +189,6 @@ impl Splitter {
                 feature.explain()
             );
         }
-        let is_exact = self.level >= EXACT_LINK;
         if let Some(command) = Replicated::of(&args) {
             if let Replicated::Data(call) = &command {
                 json::check(call, self.parsed.json_module, self.level)?;
@@ -200,8 +199,8 @@ impl Splitter {
                     "the primary has sent {}, which needs a version that not all nodes here run yet",
                     name.escape_ascii()
                 ),
-                // An entry cannot roll back the first half of a transaction. Below `EXACT_LINK` it cannot even stop.
-                Replicated::Data(call) if self.in_transaction || !is_exact => {
+                // An entry cannot roll back the first half of a transaction.
+                Replicated::Data(call) if self.in_transaction => {
                     self.precheck.check(&call, self.parsed.db)?;
                 }
                 Replicated::Data(_) | Replicated::Publish(..) => {}
@@ -216,9 +215,7 @@ impl Splitter {
         match &name.to_ascii_uppercase()[..] {
             mark @ (b"MULTI" | b"EXEC") => {
                 self.in_transaction = mark == b"MULTI";
-                if is_exact {
-                    framing::push(&mut self.commands, &[mark]);
-                }
+                framing::push(&mut self.commands, &[mark]);
             }
             b"PING" | b"REPLCONF" => {}
             b"SELECT" => bail!("the primary writes to a database above 15"),
@@ -280,7 +277,6 @@ mod tests {
     #[test]
     fn changes_of_indexes_are_followed_unless_their_schema_is_refused() {
         let splitter = &mut Splitter::new(StreamPosition::default());
-        splitter.level = level::SEARCH;
         let changes = [
             "MULTI",
             "_FT._CREATEIFNX i SCHEMA a TAG",
@@ -301,7 +297,6 @@ mod tests {
     #[test]
     fn changes_of_words_are_followed_in_any_spelling() {
         let splitter = &mut Splitter::new(StreamPosition::default());
-        splitter.level = level::SEARCH_PAGES;
         let changes = [
             "MULTI",
             "_ft.synupdate i g SKIPINITIALSCAN a b",
@@ -324,8 +319,8 @@ mod tests {
                 splitter.level = level;
                 feed(splitter, &[command]).map_err(|error| error.to_string())
             };
-            assert!(at(EXACT_LINK).is_err_and(|error| error.contains("not all nodes")));
-            assert!(at(level::MODULES).is_ok_and(|(commands, ..)| commands == 1));
+            assert!(at(level::TRANSACTIONS).is_err_and(|error| error.contains("not all nodes")));
+            assert!(at(level::REDIS_8).is_ok_and(|(commands, ..)| commands == 1));
         }
     }
 }

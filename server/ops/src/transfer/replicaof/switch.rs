@@ -34,7 +34,7 @@ use node::region::gather;
 use node::services::{Shared, good_replicas, link};
 use node::store::StopMode;
 use storage::ids::{FIRST_REGION, RegionId};
-use storage::level::{EXACT_LINK, GUARDED_LINK};
+use storage::level::{GUARDED_LINK, PREVIOUS};
 use storage::proto::command::PrimaryAction;
 use storage::proto::shard::{Address, Master};
 use storage::proto::store::{Handover, LinkState, Primary, StreamPosition};
@@ -443,7 +443,7 @@ impl HandoverLog<'_> {
         let level = if self.handover.is_back {
             GUARDED_LINK
         } else {
-            EXACT_LINK
+            PREVIOUS
         };
         let reported = Primary {
             position,

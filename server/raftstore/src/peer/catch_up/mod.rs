@@ -85,7 +85,7 @@ pub(crate) type CatchUps = BTreeMap<StoreId, Lagging>;
 pub(crate) struct Lagging {
     /// It needs the entries after this one.
     pub(crate) index: LogIndex,
-    /// Its snapshot, until that is installed. The size is 0 until the member reports it, which an older version never does.
+    /// Its snapshot, until that is installed. The size is 0 until the member reports it.
     pub(crate) snapshot: Option<SnapshotArrival>,
     /// The member's matched index when the snapshot began.
     pub(crate) matched_before: u64,

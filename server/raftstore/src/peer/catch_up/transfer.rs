@@ -8,7 +8,7 @@
 //! 3. The former leader goes on sending as long as the snapshot is listed.
 //! 4. The member keeps the finished file until a heartbeat lists it. Then it treats the file as the new leader's snapshot.
 //!
-//! If the sender has died, or one of the three nodes runs an older version, the new leader sends its own snapshot.
+//! If the sender has died, the new leader sends its own snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

@@ -31,7 +31,7 @@ pub(crate) struct Fitness {
     pub(crate) disk_us: u64,
     pub(crate) is_disk_slow: bool,
     pub(crate) is_disk_low: bool,
-    /// `None` until the cluster's level allows the measurement.
+    /// `None` until it is measured.
     pub(crate) connectivity: Option<Connectivity>,
     pub(crate) is_on_probation: bool,
     pub(crate) priority: i64,

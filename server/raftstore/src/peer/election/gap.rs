@@ -24,8 +24,6 @@ pub(crate) struct TailGap {
     pub(crate) number: u64,
     /// The term of the leader that reported an index, and that index. The gap closes when the log reaches it.
     pub(crate) until: Option<(u64, u64)>,
-    /// For how long there has been a leader that has reported no index.
-    pub(crate) unreported_ms: u64,
     /// For how long no reachable voter has known a leader.
     pub(crate) leaderless_ms: u64,
     pub(crate) round: u64,
@@ -94,9 +92,8 @@ impl TailGap {
         ends.max().unwrap_or_default()
     }
 
-    /// Whether this Peer may vote for a candidate. `end` is the candidate's report; `None` if its release does not know the rule.
-    pub(crate) fn trusts(&self, candidate: LastEntry, end: Option<&LogEnd>) -> bool {
-        let Some(end) = end else { return true };
+    /// Whether this Peer may vote for a candidate. `end` is the candidate's report.
+    pub(crate) fn trusts(&self, candidate: LastEntry, end: &LogEnd) -> bool {
         candidate.0 > self.term
             || end.led_term >= self.term
             || self.is_settled && candidate >= self.newest()
@@ -133,24 +130,23 @@ mod tests {
     fn a_vote_goes_only_to_candidates_that_have_the_lost_entries() {
         let mut gap = TailGap::new(5, 77);
         let ordinary = end((5, 100), false);
-        assert!(!gap.trusts((5, 100), Some(&ordinary)));
-        assert!(gap.trusts((6, 1), Some(&ordinary)), "of a later term");
+        assert!(!gap.trusts((5, 100), &ordinary));
+        assert!(gap.trusts((6, 1), &ordinary), "of a later term");
         for (led_term, trusted) in [(4, false), (5, true), (6, true)] {
             let led = LogEnd {
                 led_term,
                 ..ordinary
             };
-            assert_eq!(gap.trusts((5, 100), Some(&led)), trusted, "{led_term}");
+            assert_eq!(gap.trusts((5, 100), &led), trusted, "{led_term}");
         }
-        assert!(gap.trusts((5, 1), None), "an earlier release");
         gap.on_answer(2, answer(&gap, (5, 90), true), &[2, 3]);
         gap.is_settled = true;
-        assert!(gap.trusts((5, 90), Some(&ordinary)));
-        assert!(!gap.trusts((5, 89), Some(&ordinary)), "2 has more");
+        assert!(gap.trusts((5, 90), &ordinary));
+        assert!(!gap.trusts((5, 89), &ordinary), "2 has more");
         gap.round += 2;
-        assert!(!gap.trusts((5, 89), Some(&ordinary)), "2 is waited for");
+        assert!(!gap.trusts((5, 89), &ordinary), "2 is waited for");
         gap.leaderless_ms = TIMEOUT_MS;
-        assert!(gap.trusts((5, 89), Some(&ordinary)), "2 is gone");
+        assert!(gap.trusts((5, 89), &ordinary), "2 is gone");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //!
 //! | the leader | does |
 //! |---|---|
+//! | is below the [floor](crate::peer::levels), and a voter runs an older release | transfers leadership to it |
 //! | has a slow or full disk, and another voter does not | transfers leadership to it |
 //! | has reached fewer voters than another voter, or a majority much more slowly, for [`NETWORK_TIMEOUTS`] | transfers leadership to it |
 //! | has a lower priority than a voter without a [`Defect`] | transfers leadership to it, unless it is on [`Probation`] |
@@ -192,6 +193,10 @@ impl Peer {
     }
 
     fn choose_successor(&mut self, now: Now) -> Option<u64> {
+        if let Some((voter, _)) = self.successors().find(|(voter, _)| self.is_older(*voter)) {
+            tracing::info!("transferring leadership to node {voter}, which runs an older release");
+            return Some(voter);
+        }
         let (own, timeout_ns) = (self.own_fitness(), self.config.min_timeout_ns());
         let better = self.successors().filter_map(|(voter, fitness)| {
             let defect = own.reason_to_yield_to(&fitness)?;

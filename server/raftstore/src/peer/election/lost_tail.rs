@@ -26,7 +26,6 @@
 //! |---|---|
 //! | has led in `T` or later, and lost nothing since | its log has all that was committed in its term |
 //! | has the newest log of the reachable voters, and the wait for the others is over | see below |
-//! | runs a release that does not know this rule | it would go on without the rule anyway |
 //!
 //! **No voter knows more** in two cases. In the first, all voters have answered in one round, none has a leader, and the voters without a
 //! gap are not a majority. In the second, there was no leader anywhere for [`TIMEOUT_MS`]. The Peer with the newest log should then lead,
@@ -37,9 +36,6 @@
 //! may have executed an entry that the others have replaced. It then stops, and tells the operator how to replace the node.
 //!
 //! **Leases** count a Peer with a gap. Like any voter it refuses other candidates after a heartbeat, and a gap only restricts its votes.
-//!
-//! **A leader of an older release** reports no index. The Peer waits [`REPORTING_MS`] for one. After that, an append that reaches the
-//! leader's commit index closes the gap. Such a leader probes only because the power cut broke the connection.
 
 use raft::eraftpb::{Message, MessageType};
 use storage::ids::{PeerId, Term};
@@ -50,9 +46,6 @@ use crate::peer::ready::Outbox;
 use crate::peer::step::StepResult;
 use crate::peer::{Peer, asks_for_a_vote, mix};
 use crate::time::clock::Now;
-
-/// A leader that reports no index for this long is assumed to run an older release.
-const REPORTING_MS: u64 = 2_000;
 
 /// A Peer's state about a gap in its own log.
 #[derive(Debug, Default)]
@@ -125,7 +118,7 @@ impl Peer {
             return;
         }
         let last_term = self.raft.store().last_term().get();
-        let (me, term) = (self.config.peer.get(), self.raft.term);
+        let me = self.config.peer.get();
         let (has_leader, is_alone) = (self.raft.leader_id != 0, self.is_alone());
         let (voters, is_damaged) = (self.all_voters(), self.storage().is_damaged());
         let Some(gap) = &mut self.lost_tail.gap else {
@@ -137,13 +130,8 @@ impl Peer {
         let tick_ms = self.config.tick_ms;
         if has_leader {
             gap.on_leader();
-            gap.unreported_ms = match gap.until {
-                Some((reported, _)) if reported == term => 0,
-                _ => gap.unreported_ms + tick_ms,
-            };
             return;
         }
-        gap.unreported_ms = 0;
         if !is_damaged {
             gap.leaderless_ms += tick_ms;
         }
@@ -298,7 +286,8 @@ impl Peer {
         match message.get_msg_type() {
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
                 let gap = self.lost_tail.gap.as_ref()?;
-                let trusted = gap.trusts((message.log_term, message.index), end);
+                let trusted =
+                    end.is_some_and(|it| gap.trusts((message.log_term, message.index), it));
                 (!trusted)
                     .then_some("that asks for a vote, while this node's log may be incomplete")
             }
@@ -326,11 +315,6 @@ impl Peer {
                     return Some(
                         "from a leader whose log conflicts with an entry that this node has applied",
                     );
-                }
-                if let Some(gap) = &mut self.lost_tail.gap
-                    && gap.unreported_ms >= REPORTING_MS
-                {
-                    gap.until = Some((message.term, message.commit));
                 }
                 None
             }

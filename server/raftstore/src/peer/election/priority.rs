@@ -37,9 +37,10 @@ impl Peer {
     }
 
     /// The priority reported to the leader. A node is offered Regions soon after its start, so it declines while it replays their logs.
+    /// It also declines below the floor, where it would serve nobody.
     pub(crate) fn priority_to_send(&self) -> i64 {
         let is_replaying = self.raft.raft_log.committed > self.applied.get() + MOST_UNAPPLIED;
-        match is_replaying && self.config.region != FIRST_REGION {
+        match (is_replaying && self.config.region != FIRST_REGION) || self.is_below_floor() {
             true => LAST_RESORT,
             false => self.priority(),
         }

@@ -1,7 +1,7 @@
 //! Entries of many megabytes, which keep links and disks busy for seconds.
 //!
-//! Heartbeats have their own connection, but they still share the network and the CPU with the entry. Below
-//! [`FLOW_CONTROL`](storage::level::FLOW_CONTROL) they wait behind it. This must not be mistaken for a failure. So before such an entry,
+//! Heartbeats have their own connection, but they still share the network and the CPU with the entry.
+//! This must not be mistaken for a failure. So before such an entry,
 //! the leader sends a heartbeat that reports a longer round trip. That raises the followers' election timeout ([`crate::peer::election`]). The
 //! leader does not step down over silent followers until the entry is committed or its time is up. Leases do not get longer: they count
 //! from answered heartbeats.

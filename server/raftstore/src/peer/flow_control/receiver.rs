@@ -10,7 +10,6 @@
 
 use raft::eraftpb::Message;
 use storage::ids::LogIndex;
-use storage::level::FLOW_CONTROL;
 
 use crate::peer::Peer;
 use crate::time::clock::Now;
@@ -46,19 +45,11 @@ impl Peer {
         self.lags_behind_disk().then_some(ONE_APPEND)
     }
 
-    /// Called before Raft sees an append. A leader of an earlier release ignores the window, so its entries are dropped while the window is
-    /// closed. It sends them again after a heartbeat.
+    /// Called before Raft sees an append.
     #[inline]
-    pub(crate) fn admit_append(&mut self, append: &mut Message, now: Now) {
+    pub(crate) fn admit_append(&mut self, append: &Message, now: Now) {
         if append.entries.is_empty() {
             return;
-        }
-        if self.level() < FLOW_CONTROL && self.requested_window(now) == Some(0) {
-            // A huge entry costs too much to be sent again only because of the one before it.
-            let is_huge = |bytes: usize| bytes as u64 > self.unapplied_bytes() / 2;
-            if self.is_paused(now) || !append.entries.iter().any(|it| is_huge(it.data.len())) {
-                return append.entries.clear();
-            }
         }
         if self.lags_behind_disk() && !self.is_paused(now) {
             self.flow.receiver.paused_until_ns = now.monotonic_ns + PAUSE_NS;

@@ -194,7 +194,7 @@ impl Bootstrap {
         }
     }
 
-    /// The message that this node sends. Older releases understand a bar or a hold too, as a bootstrap without this node.
+    /// The message that this node sends. A bar or a hold looks like a bootstrap without this node.
     fn message(&self, asks: bool) -> BootstrapMessage {
         let is_new = !self.state.admitted;
         BootstrapMessage {

@@ -10,11 +10,11 @@
 //! so has the identity, unless it ran an older release at the time. Such a leader learns the identity from its followers.
 //!
 //! **The rule.** A node with a settled identity ignores a node with another settled one, and a leader with any other one, in all Regions.
-//! Until level [`level::CLUSTER_IDENTITY`] is in force, it still follows a leader that has no identity.
+//! Below [`level::PREVIOUS`], it still follows a leader that has no identity.
 //!
 //! **Former ids.** RAFT.RECOVER gives a cluster a new cluster id and a new identity. The former members may return as an older cluster, to
 //! which no member must yield. So the Root's messages also carry the former cluster ids, and each node saves those that are new to it before
-//! it responds. They are not in the log, so they need no level: an older release ignores them. Each recovery adds 16 bytes.
+//! it responds. Each recovery adds 16 bytes.
 //!
 //! While the other cluster has a leader and the own Root has none, the node is *outvoted*, and ignores all messages of the other Regions.
 //! In a placed cluster, the survivors may have the quorum of some Regions, which would serve beside the other cluster.
@@ -95,9 +95,8 @@ impl Peer {
             self.identities.foreign.remove(&sender);
             return false;
         }
-        let level = self.level().max(self.storage().opened_level());
         let is_foreign_leader = kind().is_some_and(is_from_leader)
-            && (theirs.number != 0 || level >= level::CLUSTER_IDENTITY);
+            && (theirs.number != 0 || self.level() >= level::PREVIOUS);
         if !theirs.is_settled && !is_foreign_leader {
             return false;
         }
@@ -161,13 +160,17 @@ impl Peer {
         if self.is_identity_settled() || !self.is_root() || !self.is_leader() {
             return;
         }
+        if self.supported_level() < level::PREVIOUS {
+            // The simulation runs a version without identities.
+            return;
+        }
         let raft = &self.raft;
         if let Some(mut identity) = self.bootstrap.identity() {
             identity.is_settled = raft.commit_to_current_term()
                 && raft.raft_log.committed > self.identities.picked_after.get();
             self.bootstrap.set_identity(Some(identity));
         } else if self.storage().last_term() <= FIRST_TERM
-            || self.do_others_support(level::CLUSTER_IDENTITY)
+            || self.do_others_support(level::PREVIOUS)
         {
             let random = mix(self.config.seed ^ raft.term) >> (u64::BITS - RANDOM_BITS);
             self.identities.picked_after = self.storage().last_index();
@@ -178,7 +181,7 @@ impl Peer {
         }
     }
 
-    fn is_identity_settled(&self) -> bool {
+    pub(crate) fn is_identity_settled(&self) -> bool {
         self.bootstrap.identity().is_some_and(|it| it.is_settled)
     }
 }

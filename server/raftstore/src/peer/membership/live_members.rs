@@ -9,7 +9,7 @@
 //! | restarts, joins or resumes | it is added at its first response; if it needs a snapshot, after installing it |
 //! | becomes the leader | it starts from the last list that it received, minus a silent leader, plus the members that voted |
 //!
-//! A process starts with an empty list. A leader of an older version sends no list, which empties it too.
+//! A process starts with an empty list.
 //!
 //! Nothing here matters for safety. The leader also uses the list to choose a successor, and to decide whether to refuse a removal.
 

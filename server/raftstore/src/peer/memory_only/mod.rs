@@ -17,7 +17,6 @@ use std::sync::Arc;
 use os::logging::list;
 use state_machine::{KeyState, Machine, MemoryOnlyStatus};
 use storage::ids::LogIndex;
-use storage::level::{MEMORY_ONLY, MEMORY_SNAPSHOTS, SHARDED_MEMORY_ONLY};
 use storage::proto::command::Request;
 use storage::proto::shard::shard_command::Action;
 use storage::shard::Shard;
@@ -29,8 +28,7 @@ use crate::peer::propose::Upkeep;
 use crate::peer::{Peer, peer_of};
 use crate::time::clock::Now;
 
-/// A leader keeps a snapshot of its disk for this long after a member has needed one. Below [`MEMORY_SNAPSHOTS`] it also keeps its keys on
-/// disk that long, because in a rolling restart the next member follows soon.
+/// A leader keeps a snapshot of its disk for this long after a member has needed one.
 const LINGER_NS: u64 = 5 * SECOND_NS;
 
 /// A Peer's state about `memory-only`.
@@ -81,9 +79,7 @@ impl Peer {
 
     /// False if the Region does something that needs its keys on disk.
     fn may_use_memory_only(&self) -> bool {
-        self.memory_only.machine.as_ref().is_some_and(|it| {
-            !it.has_primary() && (!it.is_sharded() || self.level() >= SHARDED_MEMORY_ONLY)
-        })
+        (self.memory_only.machine.as_ref()).is_some_and(|it| !it.has_primary())
     }
 
     /// Each member, and whether it has the directive.
@@ -115,7 +111,7 @@ impl Peer {
             false => {
                 is_allowed
                     && self.wishes().all(|(_, wants)| wants == Some(true))
-                    && self.level() >= MEMORY_ONLY
+                    && !self.is_below_floor()
                     && self.may_use_memory_only()
             }
         };
@@ -127,18 +123,17 @@ impl Peer {
         }
     }
 
-    /// Refuses to begin REPLICAOF while a member has the directive, because a witness could not execute its entries. Below
-    /// [`SHARDED_MEMORY_ONLY`], the same holds for sharding.
+    /// Refuses to begin REPLICAOF while a member has the directive, because a witness could not execute its entries.
     #[inline]
     pub(crate) fn check_memory_only(&self, request: &Request) -> Result<()> {
-        let what = match (&request.shard_command, &request.primary) {
-            (Some(command), _) if matches!(command.action, Some(Action::Follow(_))) => "REPLICAOF",
-            (Some(_), _) if self.level() < SHARDED_MEMORY_ONLY => {
-                "until the upgrade is finalized, sharding"
-            }
-            (_, Some(entry)) if entry.reported.is_some() => "REPLICAOF",
-            _ => return Ok(()),
-        };
+        let action = (request.shard_command.as_ref()).and_then(|it| it.action.as_ref());
+        let follows = request
+            .primary
+            .as_ref()
+            .is_some_and(|it| it.reported.is_some());
+        if !follows && !matches!(action, Some(Action::Follow(_))) {
+            return Ok(());
+        }
         // A silent member may not know yet that the mode has ended.
         let was_on = self.memory_only.status().was_on;
         let mut wanting: Vec<u64> = self
@@ -150,7 +145,7 @@ impl Peer {
         match self.may_use_memory_only() {
             true if !wanting.is_empty() => Err(Error::Refused {
                 reason: format!(
-                    "{what} needs the keys on disk: first restart node {} without memory-only",
+                    "REPLICAOF needs the keys on disk: first restart node {} without memory-only",
                     list(wanting)
                 ),
             }),
@@ -186,10 +181,10 @@ impl Peer {
             && !is_keyless_root
             && !self.storage().lacks_keys()
             && !shared.must_save()
-            && (!lingers || self.has_memory_snapshots())
+            && !self.is_below_floor()
             // A node that waits for the others after a planned restart keeps what it has saved.
             && (omits || self.leader_store().is_some());
-        self.tend_memory_snapshot(&shared, may_omit && omits && self.has_memory_snapshots());
+        self.tend_memory_snapshot(&shared, may_omit && omits);
         // A write that does not fit would block all later ones, even those of stubs.
         let has_room =
             self.disks.own_room > DiskRoom::None && self.disks.fits(self.storage().cache_bytes());
@@ -214,13 +209,9 @@ impl Peer {
         std::mem::take(&mut self.memory_only.wakes_worker)
     }
 
-    fn has_memory_snapshots(&self) -> bool {
-        self.level() >= MEMORY_SNAPSHOTS
-    }
-
     /// The index after which the data of entries must be kept: for members that lag, and for the next snapshot from memory.
     ///
-    /// What the cache cannot hold goes to the disk, if that `has_room`. From [`MEMORY_SNAPSHOTS`] on, only a leader does that, and only for
+    /// What the cache cannot hold goes to the disk, if that `has_room`. Only a leader does that, and only for
     /// members that answer. A snapshot for the others later is cheaper than writing every entry meanwhile.
     fn needed_in_memory(&self, has_room: bool) -> LogIndex {
         // A follower has no progress of the others, and a new leader has none yet.
@@ -228,10 +219,7 @@ impl Peer {
         let members = members.filter(|(id, _)| !self.is_witness(**id));
         let matched = members.map(|(id, it)| (*id, self.all_matched.max(LogIndex(it.matched))));
         let catching_up = (self.catch_ups.iter()).map(|(store, it)| (peer_of(*store), it.index));
-        let may_use_disk = |id| match self.has_memory_snapshots() {
-            true => has_room && self.is_leader() && self.answers(id),
-            false => has_room,
-        };
+        let may_use_disk = |id| has_room && self.is_leader() && self.answers(id);
         let fits = |index| self.storage().fits_in_cache(index);
         let needed = matched.chain(catching_up);
         let needed = needed.filter(|(id, index)| fits(*index) || may_use_disk(*id));

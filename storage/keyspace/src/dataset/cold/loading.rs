@@ -318,7 +318,7 @@ impl Dataset {
     pub(crate) fn is_slow_to_copy(&self, db: PhysicalDb, at: Position, key: &[u8]) -> bool {
         let shared = self.database(db).find(at, key).and_then(Entry::shared);
         // The loader's copy has its elements in another order. Below this level, the results of entries depend on that order.
-        let shared = shared.filter(|_| self.level() >= level::COMMON_ORDER);
+        let shared = shared.filter(|_| self.level() >= level::LARGE_VALUES);
         shared.is_some_and(|(place, object)| {
             place.has_records()
                 && object.kind().layout() != Layout::Chunks

@@ -5,8 +5,8 @@
 //! | `d` | format, then the physical database of each logical one, then per physical database: `flushed_at`, keys that expire; then the same of the staging databases, once they were used |
 //! | `r` | Primary; absent without REPLICAOF |
 //! | `n` db:u8 chunk:u8 | keys per slot of 128 slots; absent when all are 0 |
-//! | `w` | the newest changes, so that all replicas decide alike whether a watched key has changed; from level 2 on |
-//! | `k` | pins of watched keys: their end, then fingerprint and entry of each; from level 7 on, absent without any |
+//! | `w` | the newest changes, so that all replicas decide alike whether a watched key has changed; from level 6 on |
+//! | `k` | pins of watched keys: their end, then fingerprint and entry of each; absent without any |
 //! | `s` digest:20 | a script: its number among the evictable scripts (from 1), or 0 if it was loaded; then the source |
 //! | `l` name | a library of functions: its source |
 //! | `L` hash:16 | a library whose `l` name is too long for a key: the length of that name, the name, the source |
@@ -67,23 +67,15 @@ pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
     if is_full && dataset.level() >= level::TRANSACTIONS {
         put(RECENT, Some(dataset.watches.recent.encode().into()));
     }
-    if dataset.level() >= level::PINS {
-        put(PINS, dataset.watches.pins.encode().map(Bytes::from));
-    }
-    if dataset.level() >= level::UPLOADS {
-        put(UPLOADS, uploads::encode(&dataset.uploads));
-    }
-    if dataset.level() >= level::REPLICATION {
-        let primary = dataset.primary.as_ref();
-        put(PRIMARY, primary.map(|it| it.encode_to_vec().into()));
-    }
+    put(PINS, dataset.watches.pins.encode().map(Bytes::from));
+    put(UPLOADS, uploads::encode(&dataset.uploads));
+    let primary = dataset.primary.as_ref();
+    put(PRIMARY, primary.map(|it| it.encode_to_vec().into()));
     if let Some(shard) = dataset.shard.record() {
         put(SHARD, Some(shard));
     }
-    if dataset.level() >= level::CROSS_REGION {
-        let record = dataset.commits.record().encode_to_vec();
-        put(COMMITS, (!record.is_empty()).then(|| record.into()));
-    }
+    let record = dataset.commits.record().encode_to_vec();
+    put(COMMITS, (!record.is_empty()).then(|| record.into()));
     let (pause, settings) = (dataset.catalog.pause(), dataset.catalog.settings());
     if pause.version > 0 {
         put(PAUSE, Some(pause.encode_to_vec().into()));

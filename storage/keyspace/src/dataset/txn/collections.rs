@@ -75,11 +75,11 @@ impl Txn<'_> {
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
         self.limits.serves_backlogs = self.level() >= level::BACKLOGS;
-        self.limits.tables_merge = self.level() >= level::COMMON_CURSORS;
+        self.limits.tables_merge = self.level() >= level::REDIS_8;
         if self.level() < level::PARTIAL_CHANGES {
             self.limits.string_max_edited_bytes = usize::MAX;
         }
-        if self.level() < level::CHUNKED_STRINGS {
+        if self.level() < level::LARGE_VALUES {
             self.limits.string_max_flat_bytes = usize::MAX;
         }
         if self.level() < level::BOUNDED_COMMANDS {

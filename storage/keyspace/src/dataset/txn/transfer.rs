@@ -214,8 +214,8 @@ impl Txn<'_> {
     /// Moves the value of `from` to `to`, and deletes `from`.
     fn transfer(&mut self, from: &[u8], residence: Residence, to: TransferDestination<'_>) {
         let (db, at) = (self.physical, self.position(from));
-        let elements_stay = db == to.db
-            && (at.slot == to.at.slot || self.level() >= level::ELEMENTS_IN_OTHER_SLOTS);
+        let elements_stay =
+            db == to.db && (at.slot == to.at.slot || self.level() >= level::LARGE_VALUES);
         if let Residence::Disk(outline) = residence {
             self.delete_name(at, from, outline.expire_at_ms, true);
             if elements_stay {

@@ -1,5 +1,5 @@
 use proptest::prelude::*;
-use storage::level::{MODULES, SAFEGUARDS};
+use storage::level::{REDIS_8, TRANSACTIONS};
 
 use super::*;
 use crate::types::{Follower, Large, Limits, TestRecorder};
@@ -107,9 +107,9 @@ proptest! {
     fn a_filter_round_trips_through_rdb(plan in plan(), items in 0u32..200) {
         let filter = filled(plan, items);
         let bytes = encoded(&filter);
-        let back = stored(&decoded(&bytes, MODULES).unwrap(), &mut TestRecorder::new());
+        let back = stored(&decoded(&bytes, REDIS_8).unwrap(), &mut TestRecorder::new());
         prop_assert_eq!(content(back.as_ref()), content(filter.as_ref()));
-        prop_assert_eq!(decoded(&bytes, SAFEGUARDS), None);
+        prop_assert_eq!(decoded(&bytes, TRANSACTIONS), None);
     }
 
     /// A damaged filter that is still accepted can be used.
@@ -127,7 +127,7 @@ proptest! {
             }
         }
         let of_header = Header::parse(&header).map(|_| WholeBloom { header: header.clone(), bitmaps: Vec::new() });
-        for whole in decoded(&value, MODULES).into_iter().chain(of_header) {
+        for whole in decoded(&value, REDIS_8).into_iter().chain(of_header) {
             let recorder = &mut TestRecorder::new();
             let mut filter = stored(&whole, recorder);
             for item in (0..20).map(item) {

@@ -70,7 +70,7 @@ pub struct ModuleReader<'i, 'b> {
 impl<'i, 'b> ModuleReader<'i, 'b> {
     /// Begins a value of the RDB type `code`. `None` if it is not a module's value, or modules do not exist at `level`.
     pub(crate) fn begin(code: u8, input: &'i mut &'b [u8], level: Level) -> Option<Self> {
-        if code != MODULE || level < level::MODULES {
+        if code != MODULE || level < level::REDIS_8 {
             return None;
         }
         Self::new(input)

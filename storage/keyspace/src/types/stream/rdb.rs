@@ -320,7 +320,7 @@ fn assign(
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use storage::level::SAFEGUARDS;
+    use storage::level::TRANSACTIONS;
 
     use super::*;
     use crate::types::stream::{IdRequest, Stream};
@@ -446,7 +446,7 @@ mod tests {
 
         for (dialect, level, expected) in [
             (Dialect::Valkey, NEWEST, STREAM_2),
-            (Dialect::Redis, SAFEGUARDS, STREAM_5),
+            (Dialect::Redis, TRANSACTIONS, STREAM_5),
         ] {
             let (kind, _, log) = passed_on(&stream, dialect, level);
             assert_eq!((kind, log.view().needs_newer_payload()), (expected, false));

@@ -12,7 +12,6 @@ use commands::error::{CommandError, CommandResult};
 use node::services::Shared;
 use os::logging::list;
 use storage::ids::{FIRST_REGION, RegionId};
-use storage::level::REGION_RECOVERY;
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Decision, Empty, Lost, Move, Recovery};
 use storage::shard::{Shard, Slots, survivor};
@@ -33,9 +32,7 @@ impl<'a> RegionRecovery<'a> {
     /// An error if there is nothing to recover.
     pub(super) async fn of(shared: &'a Shared, region: RegionId) -> CommandResult<Self> {
         let regions = &shared.regions;
-        regions
-            .require(REGION_RECOVERY, "recoveries of one Region")
-            .await?;
+
         regions.catch_up_in(regions.root()).await?;
         let loss = LostRegion::of(shared, region).await;
         let mut losses = vec![loss.map_err(|why| CommandError::reply(format!("ERR {why}")))?];

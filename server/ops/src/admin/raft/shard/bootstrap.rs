@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node::services::Shared;
-use storage::level::SHARDING;
+use storage::level::PREVIOUS;
 use tokio::time::{Instant, sleep};
 
 use super::{catch_up, turn_on};
@@ -43,11 +43,8 @@ async fn shard_new_cluster(shared: &Shared) {
     let mut log_at = Some(Instant::now() + TIMEOUT);
     while root.shard().map().revision == 0 {
         // The level comes with the log. So a node that has lost its disk, and mistakes itself for an initial member, orders nothing.
-        let (why, interval) = if root.level() < SHARDING {
-            (
-                "all nodes must run, with a version that can shard".to_owned(),
-                POLL_INTERVAL,
-            )
+        let (why, interval) = if root.level() < PREVIOUS {
+            ("the cluster has not started".to_owned(), POLL_INTERVAL)
         } else if catch_up(shared).await.is_err() {
             ("there is no leader".to_owned(), RETRY_INTERVAL)
         } else if root.shard().map().revision > 0 {

@@ -10,7 +10,6 @@ use commands::table::data_commands;
 use node::health::report::{Reports, Topic};
 use node::health::survey;
 use node::services::Shared;
-use storage::level::{CROSS_REGION, SHARDING};
 use storage::proto::stats::Survey;
 use storage::proto::stats::affected::Effect;
 
@@ -58,17 +57,6 @@ pub(super) fn seconds(args: &mut Args<'_>) -> CommandResult<i64> {
 pub(super) async fn of_on(shared: &Shared, seconds: i64) -> String {
     let mut report = CheckReport::default();
     report.turn_to("cluster");
-    if shared.regions.root().level() < CROSS_REGION && shared.regions.root().level() >= SHARDING {
-        report.warning(
-            "transactions over several slots fail with CROSSSLOT until all nodes run this version",
-            "Update all nodes.",
-        );
-    } else if shared.regions.root().level() < SHARDING {
-        report.obstacle(
-            "not all nodes are known to run a version that can shard",
-            "Start and update all nodes.",
-        );
-    }
     for found in obstacles(shared, &Reports::on(Topic::State, shared).await) {
         report.obstacle(found.problem, found.advice + ".");
     }
@@ -126,7 +114,7 @@ impl SurveyedTraffic {
             let reports = Reports::within(survey::DURATION + TIMEOUT, Topic::Survey, shared).await;
             traffic
                 .missing
-                .extend(reports.missing.iter().map(|(store, _)| store.get()));
+                .extend(reports.missing.iter().map(|store| store.get()));
             for report in reports.answered {
                 let Some(mut survey) = report.survey else {
                     traffic.missing.insert(report.store_id);
@@ -164,7 +152,7 @@ impl SurveyedTraffic {
         for node in &self.missing {
             report.unchecked(
                 format!("node {node} has not reported its clients' commands"),
-                "Start it, or update it.",
+                "Start it.",
             );
         }
         for (effect, calls) in &self.affected {

@@ -19,7 +19,7 @@ use commands::error::{CommandError, CommandResult};
 use node::health::report::{Reports, Topic};
 use node::services::{AdminCall, Shared};
 use storage::ids::{FIRST_REGION, SLOT_COUNT};
-use storage::level::SHARDING;
+use storage::level::PREVIOUS;
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, Owner};
 use storage::proto::stats::Finding;
@@ -110,7 +110,7 @@ async fn status(shared: &Shared) -> String {
 }
 
 async fn turn_on(shared: &Shared) -> CommandResult {
-    shared.regions.require(SHARDING, "sharded clusters").await?;
+    shared.regions.require(PREVIOUS).await?;
     catch_up(shared).await?;
     let reports = Reports::on(Topic::State, shared).await;
     if let Some(Finding { problem, advice }) = obstacles(shared, &reports).first() {

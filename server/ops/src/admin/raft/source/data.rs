@@ -44,7 +44,7 @@ const BLOOM_MODULE: &str = "bf";
 /// The time series module of Redis.
 const SERIES_MODULE: &str = "timeseries";
 
-/// The modules that exist here in full from [`level::PAGED_TYPES`] on.
+/// The modules that exist here in full.
 const PAGED_MODULES: [&str; 3] = [BLOOM_MODULE, SERIES_MODULE, "vectorset"];
 
 /// Maps a reply of the source's TYPE to TinyKV's type.
@@ -114,17 +114,6 @@ pub(super) fn types(check: &mut Check<'_>) -> SourceResult<()> {
     let counted = |types: &[(&String, &u64)]| {
         listed(types.iter().map(|(name, keys)| format!("{name} ({keys})")))
     };
-    let mut too_new = known.clone();
-    too_new.retain(|it| kind_of(it.0).is_some_and(|kind| check.level() < kind.level()));
-    if !too_new.is_empty() {
-        check.report.obstacle(
-            format!(
-                "some nodes here are too old for these types, found in {of}: {}",
-                counted(&too_new)
-            ),
-            "Finish the upgrade of this cluster, and check again.",
-        );
-    }
     if !foreign.is_empty() {
         check.report.obstacle(
             format!("TinyKV does not support these types, found in {of}: {}", counted(&foreign)),
@@ -229,9 +218,7 @@ pub(super) fn modules(check: &mut Check<'_>) -> SourceResult<()> {
     }
     // Search has a step of its own.
     let is_whole = |name: &str| {
-        name == SEARCH_MODULE
-            || (JSON_MODULES.contains(&name) && check.level() >= level::MODULES)
-            || (PAGED_MODULES.contains(&name) && check.level() >= level::PAGED_TYPES)
+        name == SEARCH_MODULE || JSON_MODULES.contains(&name) || PAGED_MODULES.contains(&name)
     };
     let lacking = names.iter().filter(|name| !is_whole(name));
     match listed(lacking.cloned()).as_str() {
@@ -254,12 +241,6 @@ fn json_rules(check: &mut Check<'_>) {
         let mut modules = info.fields().filter(|(name, _)| *name == "module");
         modules.find_map(|(_, line)| JsonModule::of_info(line))
     });
-    if module.is_some_and(JsonModule::keeps_empty_root) && check.level() < level::EXACT_JSON {
-        return check.report.obstacle(
-            "JSON writes of Valkey and Redis Stack need a version that not all nodes here run yet",
-            "Finish the upgrade of this cluster, and check again.",
-        );
-    }
     let text = match module {
         None => {
             "INFO does not name the module for JSON, so the link guesses its rules from the server's version"
@@ -351,12 +332,12 @@ pub(super) fn indexes(check: &mut Check<'_>) -> SourceResult<()> {
         check.report.fine("none");
         return Ok(());
     }
-    let (level, settings) = (check.level(), check.shared.store.config.snapshot());
+    let settings = check.shared.store.config.snapshot();
     let ask: Ask<'_> = &mut |command| match check.source.ask_all(&[command.to_vec()]) {
         Err(error @ SourceError::Other(_)) => Err(error.into()),
         replies => Ok(replies.ok().and_then(|mut it| it.pop())),
     };
-    let copy = SearchCopy::of(ask, level, &settings, check.masters > 0)
+    let copy = SearchCopy::of(ask, &settings, check.masters > 0)
         .map_err(|error| SourceError::Other(error.to_string()))?;
     if copy.indexes > 0 {
         check.report.fine(copy.summary());

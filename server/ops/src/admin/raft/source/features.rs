@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use keyspace::rdb::NewerFeature;
 use resp::Frame;
-use storage::level;
 
 use super::Check;
 use super::connection::{Info, SourceResult, count};
@@ -74,12 +73,6 @@ fn compact_hashes(check: &mut Check<'_>, info: &Info) {
     let keys = info.number("hash_template_keys").unwrap_or(0);
     if keys == 0 {
         return;
-    }
-    if check.level() < level::REDIS_8_10 {
-        check.report.obstacle(
-            "writes of HIMPORT need a version that not all nodes here run yet",
-            "Finish the upgrade of this cluster, and check again.",
-        );
     }
     check.report.warning(
         format!("compact hashes become ordinary hashes here: {keys}"),

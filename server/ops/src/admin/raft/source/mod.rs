@@ -213,13 +213,9 @@ impl<'a> Check<'a> {
         self.info.clone()
     }
 
-    /// The level that decides which features exist here. A single node counts as newest: it raises its level just after its start.
+    /// The level that decides which commands exist here.
     fn level(&self) -> Level {
-        let region = self.shared.regions.root();
-        match region.status().members.list.len() {
-            1 => level::NEWEST,
-            _ => region.level(),
-        }
+        self.shared.regions.root().level().max(level::PREVIOUS)
     }
 
     /// The value of a directive on this node, as CONFIG GET returns it.

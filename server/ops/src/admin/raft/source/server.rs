@@ -109,12 +109,6 @@ fn master(check: &mut Check<'_>) -> SourceResult<()> {
             "Wait until the resharding has finished, and redis-cli --cluster check finds no fault.",
         );
     }
-    if check.level() < level::CLUSTER_COPIES {
-        check.report.obstacle(
-            "not all nodes here can copy a Redis Cluster yet",
-            "Update all nodes.",
-        );
-    }
     let text = format!("a Redis Cluster of {} masters", check.masters);
     match check.shared.store.cluster_enabled {
         true => check.report.fine(text),

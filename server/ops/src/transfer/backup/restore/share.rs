@@ -5,7 +5,6 @@
 use base::config::Settings;
 use keyspace::dataset::Dataset;
 use storage::ids::StoreId;
-use storage::level::PLACEMENT;
 
 /// The assignment of Regions to initial members.
 pub(super) struct RestoreShare {
@@ -26,7 +25,7 @@ impl RestoreShare {
             .map(|it| it.store_id)
             .collect();
         initial_members.sort_unstable();
-        let is_possible = root.shard().map().is_wanted && root.level() >= PLACEMENT;
+        let is_possible = root.shard().map().is_wanted;
         (is_possible && replicas > 0 && initial_members.len() > 1).then_some(Self {
             replicas,
             initial_members,

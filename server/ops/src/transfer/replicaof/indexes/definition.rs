@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use resp::Frame;
-use storage::level::{Level, SEARCH_PAGES};
 
 /// The entries of `index_definition` that are options of FT.CREATE. Old versions tell the third word if the option was not given.
 const OPTIONS: [(&str, &str, &str); 6] = [
@@ -40,11 +39,11 @@ fn counted(head: &[u8], items: Vec<Vec<u8>>) -> impl Iterator<Item = Vec<u8>> + 
         .chain(items)
 }
 
-/// The arguments of FT.CREATE after the name, for a cluster at `level`.
-pub(super) fn of(info: &Frame, level: Level) -> Option<Vec<Vec<u8>>> {
+/// The arguments of FT.CREATE after the name.
+pub(super) fn of(info: &Frame) -> Option<Vec<Vec<u8>>> {
     let (of_keys, mut args) = (entry(info, "index_definition")?, Vec::new());
     let value = |name| entry(of_keys, name).and_then(word);
-    let keeps_defaults = level >= SEARCH_PAGES && value("key_type")? == b"HASH";
+    let keeps_defaults = value("key_type")? == b"HASH";
     for (name, option, default) in OPTIONS {
         let given =
             value(name).filter(|it| !it.is_empty() && (keeps_defaults || it != default.as_bytes()));

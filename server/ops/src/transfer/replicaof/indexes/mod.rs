@@ -13,10 +13,9 @@ use bytes::BytesMut;
 use os::logging::list;
 use os::outbound::Outbound;
 use resp::Frame;
-use state_machine::{Call, framing};
+use state_machine::framing;
 use storage::engine::memory::MemoryEngine;
 use storage::ids::DB_COUNT;
-use storage::level::Level;
 
 use self::definition::{entry, words};
 pub(crate) use self::gaps::Gap;
@@ -50,14 +49,13 @@ pub(crate) struct SearchCopy {
 /// The commands that give a copy the search of `server`. Logs what they lack.
 pub(super) fn ask(
     server: &mut Outbound<'_>,
-    level: Level,
     settings: &Settings,
     is_of_cluster: bool,
 ) -> anyhow::Result<Batches> {
     let ask: Ask<'_> = &mut |command| {
         Ok(Some(server.exchange(command, MAX_REPLY_BYTES)?).filter(|it| !it.is_error()))
     };
-    let copy = SearchCopy::of(ask, level, settings, is_of_cluster)?;
+    let copy = SearchCopy::of(ask, settings, is_of_cluster)?;
     for (gap, names) in &copy.gaps {
         let (text, advice) = gap.text_and_advice();
         tracing::warn!("REPLICAOF: {text}: {}. {advice}", list(names));
@@ -72,18 +70,16 @@ impl SearchCopy {
     /// Asks the source, on behalf of a cluster with this level and these settings.
     pub(crate) fn of(
         ask: Ask<'_>,
-        level: Level,
         settings: &Settings,
         is_of_cluster: bool,
     ) -> anyhow::Result<Self> {
         let is_tinykv = info(ask, "server")?.contains("\ntinykv_version:");
         let mut survey = Survey {
             ask,
-            level,
             is_tinykv,
             is_of_cluster,
             db: 0,
-            scratch: Scratch::open_at(level, MemoryEngine::new(), 0, 0)?,
+            scratch: Scratch::open(MemoryEngine::new(), 0, 0)?,
             copy: Self::default(),
         };
         // Redis has indexes only in database 0. A server that refuses SELECT is there already.
@@ -127,7 +123,6 @@ fn info(ask: Ask<'_>, section: &str) -> anyhow::Result<String> {
 /// A [`SearchCopy`] in the making.
 struct Survey<'a> {
     ask: Ask<'a>,
-    level: Level,
     is_tinykv: bool,
     is_of_cluster: bool,
     db: u32,
@@ -181,7 +176,7 @@ impl Survey<'_> {
             self.note(Gap::Vectors, shown(name));
             return Ok(());
         }
-        let created = match definition::of(&info, self.level) {
+        let created = match definition::of(&info) {
             Some(arguments) => self.add(&[b"FT.CREATE", name], &arguments),
             None => Err("FT.INFO is refused, or not understood".to_owned()),
         };
@@ -251,9 +246,6 @@ impl Survey<'_> {
     /// Adds a command to the copy, or tells why it would fail.
     fn add(&mut self, head: &[&[u8]], rest: &[Vec<u8>]) -> Result<(), String> {
         let args = Vec::from_iter(head.iter().copied().chain(rest.iter().map(Vec::as_slice)));
-        if Call::find(&args).is_none_or(|call| call.command.needs_level(&args) > self.level) {
-            return Err("it needs a version that not all nodes here run yet".to_owned());
-        }
         let mut command = BytesMut::new();
         framing::push(&mut command, &args);
         let reply = self

@@ -1,5 +1,3 @@
-use storage::level::{REDIS_8_10, SEARCH, SEARCH_PAGES};
-
 use super::*;
 
 const OF_KEYS: &str = "key_type HASH prefixes [ a: ] default_score 1";
@@ -19,7 +17,7 @@ fn frame(words: &mut std::str::Split<'_, char>) -> Option<Frame> {
 }
 
 /// The copy of a source with the index `i`. It refuses all other commands but those of `replies`.
-fn copy(level: Level, of_keys: &str, attributes: &str, replies: &[(&str, &str)]) -> SearchCopy {
+fn copy(of_keys: &str, attributes: &str, replies: &[(&str, &str)]) -> SearchCopy {
     let info = format!(
         "[ index_name i index_options [ NOHL ] index_definition [ {of_keys} ] attributes [ {attributes} ] num_docs 7 ]"
     );
@@ -30,7 +28,7 @@ fn copy(level: Level, of_keys: &str, attributes: &str, replies: &[(&str, &str)])
             .find(|it| it.0.as_bytes() == command.join(&b' '));
         Ok(reply.and_then(|it| frame(&mut it.1.split(' '))))
     };
-    SearchCopy::of(ask, level, &Settings::default(), false).expect("no connection fails")
+    SearchCopy::of(ask, &Settings::default(), false).expect("no connection fails")
 }
 
 fn commands(copy: &SearchCopy) -> Vec<String> {
@@ -55,7 +53,6 @@ fn a_definition_is_rebuilt_from_its_description() {
     let expected = "FT.CREATE i ON JSON SCORE 1 PREFIX 2 a: b: NOHL SCHEMA $.a AS a TAG CASESENSITIVE $.b AS b TEXT WEIGHT 2 SORTABLE NOSTEM \
         $.v AS v VECTOR HNSW 10 TYPE FLOAT32 dim 4 distance_metric L2 M 8 ef_runtime 50 INDEXMISSING";
     let copy = copy(
-        SEARCH,
         "key_type JSON prefixes [ a: b: ] default_score 1 indexes_all false",
         &attributes,
         &[],
@@ -68,13 +65,13 @@ fn a_definition_is_rebuilt_from_its_description() {
 fn an_option_is_copied_or_keeps_its_index_out() {
     let of_keys = "key_type HASH prefixes [ a: ] filter @n>1 language_field __language payload_field p indexes_all true";
     assert_eq!(
-        commands(&copy(SEARCH_PAGES, of_keys, NUMBER, &[])),
+        commands(&copy(of_keys, NUMBER, &[])),
         [
             "FT.CREATE i ON HASH FILTER @n>1 LANGUAGE_FIELD __language PAYLOAD_FIELD p SCORE 0 INDEXALL ENABLE PREFIX 1 a: NOHL SCHEMA n AS n NUMERIC"
         ]
     );
     let shape = "[ identifier s attribute s type GEOSHAPE coord_system FLAT ]";
-    let copied = commands(&copy(SEARCH_PAGES, OF_KEYS, shape, &[]));
+    let copied = commands(&copy(OF_KEYS, shape, &[]));
     assert!(
         copied[0].ends_with("SCHEMA s AS s GEOSHAPE FLAT"),
         "{copied:?}"
@@ -82,14 +79,11 @@ fn an_option_is_copied_or_keeps_its_index_out() {
     let chinese = format!("{OF_KEYS} default_language chinese");
     let [malay, tagalog] =
         ["malay", "tagalog"].map(|it| format!("{OF_KEYS} default_language {it}"));
-    let copied = commands(&copy(REDIS_8_10, &malay, NUMBER, &[]));
+    let copied = commands(&copy(&malay, NUMBER, &[]));
     assert!(copied[0].contains(" LANGUAGE malay "), "{copied:?}");
     for (copy, why) in [
-        (copy(SEARCH_PAGES, &malay, NUMBER, &[]), "needs a version"),
-        (copy(REDIS_8_10, &tagalog, NUMBER, &[]), "tagalog"),
-        (copy(SEARCH, OF_KEYS, shape, &[]), "needs a version"),
-        (copy(SEARCH, of_keys, NUMBER, &[]), "needs a version"),
-        (copy(SEARCH_PAGES, &chinese, NUMBER, &[]), "chinese"),
+        (copy(&tagalog, NUMBER, &[]), "tagalog"),
+        (copy(&chinese, NUMBER, &[]), "chinese"),
     ] {
         assert!(
             copy.batches.is_empty() && names(&copy, Gap::Index).contains(why),
@@ -101,14 +95,9 @@ fn an_option_is_copied_or_keeps_its_index_out() {
 
 #[test]
 fn what_the_source_does_not_tell_is_a_gap() {
-    let old = copy(
-        SEARCH_PAGES,
-        OF_KEYS,
-        "[ identifier v attribute v type VECTOR ]",
-        &[],
-    );
+    let old = copy(OF_KEYS, "[ identifier v attribute v type VECTOR ]", &[]);
     assert_eq!((old.indexes, names(&old, Gap::Vectors).as_str()), (0, "i"));
-    let new = copy(SEARCH_PAGES, OF_KEYS, &format!("[ {GRAPH} ]"), &[]);
+    let new = copy(OF_KEYS, &format!("[ {GRAPH} ]"), &[]);
     assert_eq!(
         [Gap::EfRuntime, Gap::Aliases].map(|it| names(&new, it)),
         ["i", "i"]
@@ -118,7 +107,7 @@ fn what_the_source_does_not_tell_is_a_gap() {
         .replace("M 8", "graph_max_degree 32 compression NO_COMPRESSION");
     assert_eq!(
         names(
-            &copy(SEARCH_PAGES, OF_KEYS, &format!("[ {vamana} ]"), &[]),
+            &copy(OF_KEYS, &format!("[ {vamana} ]"), &[]),
             Gap::EfRuntime
         ),
         "i"
@@ -133,7 +122,7 @@ fn synonyms_and_aliases_follow_their_index() {
         ("FT.SYNDUMP i", "[ car [ 1 ] coach [ 1 b ] tutor [ b ] ]"),
         ("FT.ALIASLIST i", "[ j ]"),
     ];
-    let whole = copy(SEARCH_PAGES, OF_KEYS, NUMBER, &replies);
+    let whole = copy(OF_KEYS, NUMBER, &replies);
     assert_eq!(
         commands(&whole)[1..],
         [
@@ -142,14 +131,11 @@ fn synonyms_and_aliases_follow_their_index() {
             "FT.SYNUPDATE i b coach tutor"
         ]
     );
-    let early = copy(SEARCH, OF_KEYS, NUMBER, &replies);
-    assert_eq!(commands(&early)[1..], ["FT.ALIASADD j i"]);
-    assert!(names(&early, Gap::Words).starts_with("FT.SYNUPDATE i"));
 }
 
 #[test]
 fn settings_that_change_results_are_named() {
-    let differing = |replies| names(&copy(SEARCH, OF_KEYS, NUMBER, replies), Gap::Settings);
+    let differing = |replies| names(&copy(OF_KEYS, NUMBER, replies), Gap::Settings);
     let new = [(
         "CONFIG GET search-*",
         r#"[ search-timeout "500" search-workers "4" search-default-dialect "2" ]"#,
