@@ -29,7 +29,7 @@ const LARGE_BYTES: usize = 1 << 20;
 
 /// A world with its leader.
 fn elected(options: Options) -> (World, u64) {
-    let mut world = World::new(options);
+    let world = World::new(options);
     let leader = world.elect();
     (world, leader)
 }
@@ -59,7 +59,7 @@ fn wait_for_voters(node: &Server, voters: &str) {
 #[test]
 fn membership_change_during_a_partition() {
     for seed in 0..20 {
-        let (mut world, leader) = elected(Options::new(seed));
+        let (world, leader) = elected(Options::new(seed));
         world.write(leader, 1, 7);
         // The old leader is alone with its request. The others elect a new leader and remove the old one.
         world.isolate(leader);
@@ -119,7 +119,7 @@ fn restart_with_a_half_written_snapshot() {
 
 #[test]
 fn a_gap_between_log_and_snapshot() {
-    let mut world = World::new(Options {
+    let world = World::new(Options {
         log_retention_bytes: 0,
         ..Options::new(5)
     });
@@ -201,7 +201,7 @@ fn proxying_during_an_election() {
 #[test]
 fn a_node_removed_but_still_running() {
     for seed in 0..10 {
-        let (mut world, leader) = elected(Options::new(seed));
+        let (world, leader) = elected(Options::new(seed));
         let removed = leader % 3 + 1;
         // It does not learn of its removal.
         world.isolate(removed);

@@ -54,7 +54,8 @@
 //! Messages, apply tasks, reads of old entries and the steps of a snapshot's installation leave through [`Outbox`].
 //!
 //! The [`EventLoop`] that drives the Peers has no clock or thread either: it gets both from its [`Host`]. The store thread and the
-//! simulation therefore run the same loop. On a single node, an I/O thread that has only a few writes also runs a part of it, if no other
+//! simulation therefore run the same loop, and the same holds for the [`ApplyWorker`].
+//! On a single node, an I/O thread that has only a few writes also runs a part of it, if no other
 //! thread does (`store::runner`).
 //!
 //! An initial member of a cluster takes part in Raft only after enough other members have recorded it ([`Peer::is_admitted`]), and never
@@ -87,9 +88,13 @@ mod store;
 mod threads;
 mod time;
 
-pub use apply::link::{ApplyMessage, ApplyReport, WorkerLink};
+pub use apply::budget::ApplyBudget;
+pub use apply::checkpoint::CheckpointJob;
+pub use apply::host::{Background, BackgroundStep, WorkerHost};
+pub use apply::link::{ApplyMessage, WorkerLink};
 pub use apply::{
-    Applied, ApplyTask, Callback, CommittedEntry, Configuration, OpenDataset, ReadCallback,
+    AfterTurn, Applied, ApplyTask, ApplyWorker, Callback, CommittedEntry, Configuration,
+    OpenDataset, ReadCallback,
 };
 pub use config::{PeerConfig, SharedLimits, StoreOptions};
 pub use error::{Error, Result};

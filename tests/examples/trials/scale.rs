@@ -1,7 +1,7 @@
 //! Runs large placed clusters in the simulated world, and prints what an idle node costs: `trials scale 9 100 1000`.
 
 use clap::Args;
-use tests::sim::sharded::{Cost, Layout, ShardedWorld};
+use tests::sim::{Cost, Layout, World};
 
 /// The seconds that are measured, for all nodes together. A small cluster is measured for longer.
 const STORE_SECONDS: u64 = 300;
@@ -24,7 +24,7 @@ pub(crate) fn run(options: &Options) {
             "{stores} Stores\n  the balancer rests after {} decisions, in {:.1?} of CPU time",
             layout.decisions, layout.cpu
         );
-        let world = ShardedWorld::laid_out(&layout);
+        let world = World::laid_out(&layout);
         println!("  at {:.1?}: each Region has its leader", world.age());
         world.let_leaders_rest();
         let costs = world.measure_idle(STORE_SECONDS.div_ceil(stores).max(LEAST_SECONDS) as u32);

@@ -8,10 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::BytesMut;
 use keyspace::dataset::View;
 use state_machine::{Machine, framing};
-use storage::ids::DbIndex;
+use storage::ids::{DbIndex, RegionId};
+use storage::shard::slot_of;
 
+use super::World;
 use super::client::{Outcome, push_script};
-use super::world::World;
 
 /// The number of accounts.
 pub(super) const ACCOUNTS: u8 = 4;
@@ -135,7 +136,7 @@ pub(super) fn push_scripted_transfer(
     push_script(commands, TRANSFER, 3, &args);
 }
 
-fn text(view: &View<'_>, key: &str) -> Option<String> {
+pub(super) fn text(view: &View<'_>, key: &str) -> Option<String> {
     let object = view.lookup(key.as_bytes()).expect("the engine works")?;
     let text = object.string().expect("a string");
     Some(String::from_utf8(text.to_vec()).expect("digits"))
@@ -165,12 +166,17 @@ pub(super) fn sum(machine: &Machine) -> i64 {
 impl World {
     /// Panics unless every transfer was executed completely and once, or not at all, in line with its reply. All members must have the
     /// same data.
-    pub fn assert_accounts(&mut self) {
-        self.history.settle_open(self.time_ns);
-        let members = self.member_nodes();
-        let running = members.iter().find_map(|node| node.running.as_ref());
-        self.history
+    pub fn assert_accounts(&self) {
+        let mut history = self.scene.history.borrow_mut();
+        history.settle_open(self.scene.tasks.time_ns());
+        let (member, slot) = (self.any_store(), slot_of(LEDGER.as_bytes()));
+        let bank = RegionId(member.root().owners().of(slot).region);
+        let mut stores = std::iter::once(member).chain(self.scene.running());
+        let machine = stores
+            .find_map(|it| it.machine(bank))
+            .expect("a listed Region");
+        history
             .accounts
-            .assert_explain(self.options.seed, &running.expect("a member runs").machine);
+            .assert_explain(self.scene.options.seed, &machine);
     }
 }

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use state_machine::framing;
-use storage::level::{self, TRANSACTIONS};
-use storage::proto::command::{RaftCmdResponse, Request, Transaction};
+use storage::level::{self};
+use storage::proto::command::{Request, Transaction};
 
 use super::accounts::{Accounts, push_scripted_transfer, push_transfer};
 use super::linearizable::{Event, Op, is_linearizable};
-use super::watching::WatchReply;
 
 /// An operation that a client requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +71,7 @@ pub enum Outcome {
     /// The reply of GET.
     Value(Option<u64>),
     /// WATCH replied OK.
-    Watched(WatchReply),
+    Watched,
     /// EXEC replied null: the watched key has changed.
     Changed,
     /// The sum of all balances.
@@ -99,8 +98,6 @@ pub(super) struct History {
     events: BTreeMap<u8, Vec<Event>>,
     outcomes: BTreeMap<u64, Outcome>,
     pub(super) accounts: Accounts,
-    /// The times at which a Reset has emptied the cluster.
-    pub(super) resets: Vec<u64>,
     pub(super) acknowledged: u64,
     /// Transactions that committed, although other clients could have changed the watched key.
     pub(super) swapped: u64,
@@ -124,7 +121,7 @@ impl History {
         self.next
     }
 
-    /// Records the outcome of an operation. A second outcome for the same operation is a bug in the server.
+    /// Records the outcome of an operation. It does not count if a check has already taken it as unknown.
     pub(super) fn settle(&mut self, id: u64, outcome: Outcome, now: u64) {
         let Some(Open {
             key,
@@ -132,7 +129,7 @@ impl History {
             invoked,
         }) = self.open.remove(&id)
         else {
-            panic!("operation {id} was answered twice, now with {outcome:?}");
+            return;
         };
         self.outcomes.insert(id, outcome);
         let (op, returned) = match (action, outcome) {
@@ -174,7 +171,7 @@ impl History {
                 return self.accounts.note_transfer(id, (key, to), amount, outcome);
             }
             (Client::Audit, Outcome::Sum(sum)) => return self.accounts.note_sum(id, sum),
-            (Client::Watch, Outcome::Watched(_)) => return,
+            (Client::Watch, Outcome::Watched) => return,
             (_, other) => panic!("{action:?} was answered {other:?}"),
         };
         self.acknowledged += u64::from(returned.is_some());
@@ -183,12 +180,6 @@ impl History {
             invoked,
             returned,
         });
-    }
-
-    /// Records the first execution of a Reset.
-    pub(super) fn note_reset(&mut self, now: u64) {
-        self.resets.push(now);
-        self.accounts.may_be_lost_up_to = self.next;
     }
 
     /// Records that a register has lost its value with its Region.
@@ -230,19 +221,8 @@ impl History {
     /// Panics unless each key's history is linearizable. Operations still open count as unknown.
     pub(super) fn assert_linearizable(&mut self, seed: u64, now: u64) {
         self.settle_open(now);
-        let reset = |&at: &u64| Event {
-            op: Op::Clear,
-            invoked: at,
-            returned: Some(at),
-        };
-        for (key, events) in &self.events {
-            let mut events: Vec<_> = self
-                .resets
-                .iter()
-                .map(reset)
-                .chain(events.iter().copied())
-                .collect();
-            if is_linearizable(&events) {
+        for (key, events) in &mut self.events {
+            if is_linearizable(events) {
                 continue;
             }
             events.sort_by_key(|event| event.invoked);
@@ -260,7 +240,7 @@ pub(super) fn key_name(key: u8) -> String {
     format!("register:{key}")
 }
 
-/// Builds the request for an operation. Reads do not go through the log.
+/// Builds the request for an operation.
 pub(super) fn request(id: u64, key: u8, action: Client) -> Request {
     let mut commands = BytesMut::new();
     let name = key_name(key);
@@ -289,13 +269,11 @@ pub(super) fn request(id: u64, key: u8, action: Client) -> Request {
         }
         Client::Increment => framing::push(&mut commands, &[b"INCR", name.as_bytes()]),
         Client::Swap { new, .. } => {
-            needs_level = TRANSACTIONS;
             transaction = Some(Transaction::default());
             let text = new.to_string();
             framing::push(&mut commands, &[b"SET", name.as_bytes(), text.as_bytes()]);
         }
         Client::CompareAndSet { seen, new } => {
-            needs_level = TRANSACTIONS;
             let seen = seen.map_or(String::new(), |seen| seen.to_string());
             let new = new.to_string();
             let args = [name.as_bytes(), seen.as_bytes(), new.as_bytes()];
@@ -306,15 +284,14 @@ pub(super) fn request(id: u64, key: u8, action: Client) -> Request {
             amount,
             by_script: true,
         } => {
-            needs_level = TRANSACTIONS;
             push_scripted_transfer(&mut commands, id, (key, to), amount);
         }
         Client::Transfer { to, amount, .. } => {
-            needs_level = TRANSACTIONS;
             transaction = Some(Transaction::default());
             push_transfer(&mut commands, id, (key, to), amount);
         }
-        Client::Read | Client::Watch | Client::Audit => {}
+        Client::Read => framing::push(&mut commands, &[b"GET", name.as_bytes()]),
+        Client::Watch | Client::Audit => {}
     }
     Request {
         db: 0,
@@ -397,20 +374,5 @@ fn change_collections(commands: &mut BytesMut, value: u64) {
             &[b"XAUTOCLAIM", &stream, b"g", b"other", b"0", b"0"],
         ),
         _ => {}
-    }
-}
-
-/// Decodes the outcome of a write from its last reply, which follows the replies to [`change_collections`].
-pub(super) fn decode(response: &RaftCmdResponse) -> Outcome {
-    let text = std::str::from_utf8(&response.replies).expect("a reply in ASCII");
-    let last = text.trim_end().rsplit("\r\n").next();
-    match last.unwrap_or_default() {
-        "+OK" => Outcome::Written,
-        "*-1" => Outcome::Changed,
-        "$-1" => Outcome::Value(None),
-        number if number.starts_with(':') => {
-            Outcome::Number(number[1..].parse().expect("a number"))
-        }
-        other => panic!("unexpected reply {other:?}"),
     }
 }

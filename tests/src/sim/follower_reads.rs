@@ -13,15 +13,7 @@ use super::sabotage::Sabotage;
 pub(super) const LONGEST_WAIT: Duration = Duration::from_millis(50);
 
 /// An entry that a follower must execute before it reads.
-pub(super) type ReadIndex = (LogIndex, Term);
-
-impl Running {
-    /// The answer to a follower that is about to read, at this reading of the monotonic clock.
-    pub(super) fn read_index(&self, now_ns: u64, sabotage: Sabotage) -> Option<ReadIndex> {
-        let is_careless = sabotage == Sabotage::ReadIndexWithoutLease && self.peer().is_leader();
-        (self.router.lease().is_valid_at(now_ns) || is_careless).then(|| self.machine.last_begun())
-    }
-}
+type ReadIndex = (LogIndex, Term);
 
 /// Calls back when a follower may read.
 pub(super) fn await_entry(

@@ -1,64 +1,48 @@
 //! Membership changes: new nodes, promotions, removals and joint changes. Also the final checks of the members.
 
-use raftstore::{Members, Proposal};
-use storage::ids::StoreId;
+use raftstore::Members;
 use storage::proto::command::{MemberAction, MemberStep, MembershipChange, Request};
 use storage::proto::store::StoreAddress;
 
-use super::node::Node;
-use super::world::World;
+use super::World;
+
+/// The request for a change of members.
+pub(super) fn change_request(steps: &[(MemberAction, u64)]) -> Request {
+    let step = |&(action, id): &(MemberAction, u64)| MemberStep {
+        replica_id: 0,
+        action: action.into(),
+        store: Some(StoreAddress {
+            store_id: id,
+            host: format!("store-{id}"),
+            port: 6379,
+            bus_port: 16379,
+            ..StoreAddress::default()
+        }),
+    };
+    let steps = steps.iter().map(step).collect();
+    Request {
+        membership: Some(Box::new(MembershipChange { steps })),
+        ..Request::default()
+    }
+}
 
 impl World {
     /// The ids of all nodes, members or not.
     pub fn stores(&self) -> Vec<u64> {
-        self.nodes.keys().map(|store| store.get()).collect()
+        self.scene.ids().iter().map(|store| store.get()).collect()
     }
 
     /// Starts a joining node with an empty disk, and returns its id. It is not a member yet.
-    pub fn spawn(&mut self) -> u64 {
-        let id = self
-            .nodes
-            .keys()
-            .next_back()
-            .map_or(1, |last| last.get() + 1);
-        let (store, retention) = (StoreId(id), self.options.log_retention_bytes);
-        let durability = self.options.durability;
-        let node = Node::new(store, Vec::new(), retention, durability, &mut self.rng);
-        self.nodes.insert(store, node);
-        self.set_memory_only(id, self.options.memory_only);
+    pub fn spawn(&self) -> u64 {
+        let id = self.scene.add_node(Vec::new()).get();
         self.restart(id);
         id
     }
 
     /// Asks `store` for a change of members, without waiting.
-    pub fn change(&mut self, store: u64, steps: &[(MemberAction, u64)]) {
+    pub fn change(&self, store: u64, steps: &[(MemberAction, u64)]) {
         tracing::info!(target: "sim", "{store} is asked for {steps:?}");
-        let step = |&(action, id): &(MemberAction, u64)| MemberStep {
-            replica_id: 0,
-            action: action.into(),
-            store: Some(StoreAddress {
-                store_id: id,
-                host: format!("store-{id}"),
-                port: 6379,
-                bus_port: 16379,
-                tls_port: 0,
-                announced: None,
-            }),
-        };
-        let request = Request {
-            membership: Some(Box::new(MembershipChange {
-                steps: steps.iter().map(step).collect(),
-            })),
-            ..Request::default()
-        };
-        let proposal = Proposal {
-            header: None,
-            request,
-            // A caller that wants to wait polls the members.
-            callback: Box::new(|_| {}),
-        };
-        self.with_router(StoreId(store), |it| it.propose(proposal));
-        self.settle(StoreId(store));
+        self.propose_and_forget(store, change_request(steps));
     }
 
     /// Repeats the request until `done` is true. A change is refused while another one is under way, and by a leader that does not yet
@@ -67,7 +51,7 @@ impl World {
     /// # Panics
     /// When it is not done in time.
     pub fn change_until(
-        &mut self,
+        &self,
         leader: u64,
         steps: &[(MemberAction, u64)],
         done: impl Fn(&Self) -> bool,
@@ -91,36 +75,28 @@ impl World {
 
     /// The members as this node knows them; `None` while it is down.
     pub fn members(&self, store: u64) -> Option<Members> {
-        let running = self.nodes[&StoreId(store)].running.as_ref()?;
-        Some(Members::clone(running.peer().members()))
+        self.try_root(store, |it| Members::clone(it.peer().members()))
     }
 
     /// The members of the newest configuration that any running node has.
     pub(super) fn newest_members(&self) -> Members {
-        let known = self
-            .nodes
-            .keys()
-            .filter_map(|store| self.members(store.get()));
+        let known = self.stores().into_iter().filter_map(|it| self.members(it));
         known
             .max_by_key(|members| (members.conf_ver, members.list.len()))
             .unwrap_or_default()
     }
 
     /// The nodes of the newest configuration.
-    pub(super) fn member_nodes(&self) -> Vec<&Node> {
+    pub(super) fn member_ids(&self) -> Vec<u64> {
         let members = self.newest_members();
-        let nodes = self.nodes.values();
-        nodes
-            .filter(|node| members.get(node.store).is_some())
-            .collect()
+        members.list.iter().map(|it| it.store.get()).collect()
     }
 
     /// Removes the members that have lost their disk.
-    pub(super) fn remove_lost(&mut self) {
+    pub(super) fn remove_lost(&self) {
         for _ in 0..100 {
-            let members = self.member_nodes();
-            let lost = members.iter().find(|node| node.is_lost);
-            let Some(lost) = lost.map(|node| node.store.get()) else {
+            let mut members = self.member_ids().into_iter();
+            let Some(lost) = members.find(|it| self.with_node(*it, |node| node.is_lost)) else {
                 return;
             };
             let leader = self.elect();
@@ -128,23 +104,22 @@ impl World {
             self.run_ms(200);
         }
         panic!(
-            "seed {}: a Store that has lost its disk cannot be removed:\n{}",
-            self.options.seed,
+            "a node that has lost its disk cannot be removed:\n{}",
             self.describe()
         );
     }
 
     /// Waits until no change is under way and every learner has been promoted.
-    pub(super) fn settle_members(&mut self) {
+    pub(super) fn settle_members(&self) {
         self.run_until(
             60_000,
             "every member votes, and knows all others",
             |world| {
                 let newest = world.newest_members();
-                let same = |node: &&Node| world.members(node.store.get()).as_ref() == Some(&newest);
+                let same = |store: &u64| world.members(*store).as_ref() == Some(&newest);
                 !newest.is_joint
                     && newest.list.iter().all(|member| member.voter)
-                    && world.member_nodes().iter().all(same)
+                    && world.member_ids().iter().all(same)
             },
         );
     }

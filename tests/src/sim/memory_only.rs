@@ -1,107 +1,142 @@
-//! `memory-only` in the world: the apply worker's part of it, clean stops, and the rules that sabotages break outside the disk.
+//! The methods that tests of `memory-only` call: where keys are, clean stops, and the changes that witnesses execute.
+
+use std::rc::Rc;
 
 use bytes::BytesMut;
-use prost::Message as _;
-use raft::eraftpb::MessageType;
-use raftstore::{ApplyTask, Proposal};
 use state_machine::{KeyState, framing};
-use storage::engine::Durability;
-use storage::ids::StoreId;
-use storage::level::KEPT_DEFINITIONS;
-use storage::peer_storage::{RESET_CONTEXT, is_stub};
-use storage::proto::command::{RaftCmdRequest, RaftMessage, Request, SettingChange};
+use storage::ids::{FIRST_REGION, StoreId};
+use storage::proto::command::{Request, SettingChange};
 
+use super::node::End;
+use super::process::StoreProcess;
 use super::replica::Running;
-use super::sabotage::Sabotage;
-use super::world::{Options, World};
-
-/// So small that a fill of a few keys takes several steps and checkpoints, and a snapshot from memory several chunks.
-pub(super) const CHECKPOINT_BYTES: usize = 6 << 10;
+use super::store::Store;
+use super::{Sabotage, World};
 
 /// The setting that tests change.
 const SETTING: &str = "maxmemory-samples";
 
-impl Options {
-    /// Three nodes with `memory-only yes`, and a reliable network.
-    pub fn memory_only(seed: u64) -> Self {
-        Self {
-            memory_only: true,
-            durability: Durability::Buffered,
-            ..Self::new(seed)
+impl Running {
+    /// Begins to save the keys, and keeps them on disk from then on. Returns whether they are there, or are lost.
+    fn save(&self) -> bool {
+        let state = self.machine.memory_only();
+        self.saves.borrow_mut().get_or_insert_with(|| state.save());
+        self.worker.checkpoint();
+        let dataset = self.machine.dataset().read();
+        state.is_witness() || (state.is_saved() && !dataset.apply_state().is_partial)
+    }
+}
+
+impl Store {
+    /// SIGTERM: the node serves on until it has saved the keys of all its replicas, and then ends.
+    async fn stop(self: Rc<Self>) -> storage::Result<()> {
+        let is_wanted =
+            |it: &&Running| it.region == FIRST_REGION || !self.breaks(Sabotage::SaveOnlyRoot);
+        while (self
+            .replicas
+            .borrow()
+            .values()
+            .filter(is_wanted)
+            .map(Running::save))
+        .min()
+            == Some(false)
+        {
+            self.scene.until_next_poll().await;
+        }
+        let workers = Vec::from_iter(
+            self.replicas
+                .borrow()
+                .values()
+                .map(|it| Rc::clone(&it.worker)),
+        );
+        workers.iter().try_for_each(|it| it.checkpoint_at_once())?;
+        self.with_process(StoreProcess::flush)?;
+        self.scene.end(self.id, &End::Killed);
+        Ok(())
+    }
+
+    /// FUNCTION LOAD of a new library, which all Regions must have from then on.
+    pub(super) async fn load_library(self: Rc<Self>) {
+        let name = format!("kept{}", self.scene.tasks.time_ns());
+        let request = Request {
+            region: FIRST_REGION.get(),
+            ..definition(&["FUNCTION", "LOAD", &library(&name)])
+        };
+        if self.log_in(FIRST_REGION, request).await.is_ok() {
+            self.scene.losses.borrow_mut().libraries.push(name);
         }
     }
 }
 
 impl World {
     /// Sets the directive for this node's next start.
-    pub fn set_memory_only(&mut self, store: u64, is_on: bool) {
-        self.node(store).memory_only = is_on;
+    pub fn set_memory_only(&self, store: u64, is_on: bool) {
+        self.with_node(store, |node| node.memory_only = is_on);
     }
 
-    /// Where this node has its keys. `None` while it is down.
+    /// Where this node has the Root's keys. `None` while it is down.
     pub fn keys(&self, store: u64) -> Option<KeyState> {
-        let running = self.nodes[&StoreId(store)].running.as_ref()?;
-        Some(match running.peer().storage().lacks_keys() {
+        self.try_root(store, |it| match it.peer().storage().lacks_keys() {
             true => KeyState::Lost,
-            false => running.machine.memory_only().status().keys,
+            false => it.machine.memory_only().status().keys,
         })
     }
 
-    /// Whether this node runs and has its keys.
+    /// Whether this node runs and has the Root's keys.
     pub fn has_keys(&self, store: u64) -> bool {
         self.keys(store).is_some_and(|it| it != KeyState::Lost)
     }
 
     /// Waits until no member is a witness.
-    pub fn wait_for_keys(&mut self) {
+    pub fn wait_for_keys(&self) {
         self.run_until(20_000, "all members have their keys", |world| {
-            world
-                .member_nodes()
-                .iter()
-                .all(|node| world.has_keys(node.store.get()))
+            world.member_ids().iter().all(|it| world.has_keys(*it))
         });
     }
 
     /// Waits until all running nodes store stubs.
-    pub fn wait_for_stubs(&mut self) {
+    pub fn wait_for_stubs(&self) {
+        let omits = |store| self.try_root(store, |it| it.peer().storage().omits_data());
         self.run_until(20_000, "all nodes store stubs", |world| {
-            let mut running = world
-                .nodes
-                .values()
-                .filter_map(|node| node.running.as_ref());
-            running.all(|it| it.peer().storage().omits_data())
+            world.stores().into_iter().filter_map(omits).all(|it| it)
         });
     }
 
-    /// How often the cluster has gone on empty.
+    /// How often Regions have lost their keys.
     pub fn resets(&self) -> u64 {
-        self.history.resets.len() as u64
+        self.scene.summary.borrow().resets
     }
 
-    /// SIGTERM: the node serves on until it has saved its keys, and then ends.
-    pub fn stop(&mut self, store: u64) {
+    /// Sends SIGTERM to a node, without waiting.
+    pub fn stop(&self, store: u64) {
         tracing::info!(target: "sim", "{store} is to save its keys and stop");
-        if let Some(running) = self.node(store).running.as_mut() {
-            running.worker.stops = Some(running.machine.memory_only().save());
+        if let Some(store) = self
+            .scene
+            .store(StoreId(store))
+            .filter(|it| !it.is_stopping.replace(true))
+        {
+            store.spawn_on_disk(Store::stop);
         }
     }
 
-    pub(super) fn cancel_stop(&mut self, store: u64) {
-        if let Some(running) = self.node(store).running.as_mut() {
-            running.worker.stops = None;
-        }
+    /// Stops these nodes cleanly, all at once.
+    pub fn stop_all(&self, stores: &[u64]) {
+        stores.iter().for_each(|it| self.stop(*it));
+        self.wait_for("the end of the nodes", || {
+            stores.iter().all(|it| !self.is_up(*it))
+        });
     }
 
     /// Changes a setting of the cluster, and waits until the leader has executed that.
-    pub fn change_setting(&mut self, leader: u64, value: &str) {
-        let change = SettingChange {
+    pub fn change_setting(&self, leader: u64, value: &str) {
+        let settings = vec![SettingChange {
             name: SETTING.to_owned(),
             value: Some(value.to_owned()),
-        };
+        }];
         self.propose_and_forget(
             leader,
             Request {
-                settings: vec![change],
+                settings,
                 ..Request::default()
             },
         );
@@ -110,171 +145,52 @@ impl World {
         });
     }
 
+    /// The value of that setting on this node.
+    pub fn setting(&self, store: u64) -> Option<String> {
+        let settings = self.try_root(store, |it| {
+            it.machine.dataset().read().catalog().settings().clone()
+        })?;
+        Some(settings.values.get(SETTING)?.value.clone())
+    }
+
     /// Proposes a command that changes functions or search indexes.
-    pub fn define(&mut self, leader: u64, args: &[&str]) {
-        let mut commands = BytesMut::new();
-        framing::push(
-            &mut commands,
-            &Vec::from_iter(args.iter().map(|it| it.as_bytes())),
-        );
-        self.propose_and_forget(
-            leader,
-            Request {
-                commands: commands.freeze(),
-                needs_level: KEPT_DEFINITIONS.0,
-                changes_definitions: true,
-                ..Request::default()
-            },
-        );
+    pub fn define(&self, leader: u64, args: &[&str]) {
+        self.propose_and_forget(leader, definition(args));
     }
 
     /// Proposes a library with one function. Its name depends on `number`.
-    pub fn load_library(&mut self, leader: u64, number: u64) {
-        let code =
-            format!("#!lua name=l{number}\nredis.register_function('f{number}', function() end)");
-        self.define(leader, &["FUNCTION", "LOAD", &code]);
+    pub fn load_library(&self, leader: u64, number: u64) {
+        self.define(
+            leader,
+            &["FUNCTION", "LOAD", &library(&format!("l{number}"))],
+        );
+    }
+
+    /// FUNCTION LOAD. From now on, all Regions must have the library when they are at rest.
+    pub fn keep_library(&self) {
+        self.complete(Store::load_library);
     }
 
     /// How many libraries and search indexes this running node has.
     pub fn definitions(&self, store: u64) -> (usize, usize) {
-        let running = self.nodes[&StoreId(store)]
-            .running
-            .as_ref()
-            .expect("it runs");
-        let definitions = running.machine.dataset().read().definitions();
+        let definitions = self.root(store, |it| it.machine.dataset().read().definitions());
         (definitions.programs.len(), definitions.indexes.len())
     }
-
-    fn propose_and_forget(&mut self, leader: u64, request: Request) {
-        let proposal = Proposal::new(None, request, Box::new(|_| {}));
-        self.with_router(StoreId(leader), |it| it.propose(proposal));
-        self.settle(StoreId(leader));
-    }
-
-    /// The value of that setting on this node.
-    pub fn setting(&self, store: u64) -> Option<String> {
-        let dataset = self.nodes[&StoreId(store)]
-            .running
-            .as_ref()?
-            .machine
-            .dataset()
-            .read();
-        Some(
-            dataset
-                .catalog()
-                .settings()
-                .values
-                .get(SETTING)?
-                .value
-                .clone(),
-        )
-    }
-
-    /// Does a slice of the apply worker's background work.
-    pub(super) fn tend_records(&mut self, store: StoreId) {
-        self.read_snapshots_of(store);
-        let Some(running) = self.node(store.get()).running.as_mut() else {
-            return;
-        };
-        if running.worker.is_replacing {
-            return;
-        }
-        if let Err(error) = running.load_and_clean() {
-            return self.power_fails(store, &error);
-        }
-        let machine = &running.machine;
-        machine.step_records(CHECKPOINT_BYTES);
-        let state = machine.memory_only();
-        if running.worker.stops.is_some() && (state.is_saved() || state.is_witness()) {
-            self.finish_stop(store);
-        } else if running.worker.checkpoint.is_none()
-            && machine.awaits_checkpoint(&machine.dataset().read(), CHECKPOINT_BYTES)
-        {
-            self.start_checkpoint(store);
-        }
-    }
-
-    fn finish_stop(&mut self, store: StoreId) {
-        self.checkpoint(store.get());
-        let Some(running) = self.node(store.get()).running.as_mut() else {
-            return;
-        };
-        running.router.stop();
-        let node = self.node(store.get());
-        node.lost_tail = node.may_lack_tail();
-        node.running = None;
-        match node.process().flush() {
-            Ok(()) => self.kill(store.get()),
-            Err(error) => self.power_fails(store, &error),
-        }
-    }
-
-    /// Tells the checkers of the Resets that this node has executed first.
-    pub(super) fn note_resets(&mut self, store: StoreId) {
-        let running = self.nodes[&store]
-            .running
-            .as_ref()
-            .expect("it has just applied");
-        for _ in self.resets()..running.machine.memory_only().status().resets {
-            tracing::info!(target: "sim", "{store} has executed a Reset");
-            self.history.note_reset(self.time_ns);
-        }
-    }
 }
 
-impl Running {
-    /// Loads cold keys, and deletes obsolete records.
-    pub(super) fn load_and_clean(&self) -> storage::Result<()> {
-        let mut dataset = self.machine.dataset().write();
-        if dataset.is_to_load_more() {
-            dataset.load_again();
-            dataset.load_next(64)?;
-            dataset.promote(64, false)?;
-        }
-        if let Some(load) = dataset.next_load()? {
-            let id = load.id();
-            dataset.install_loaded(load.read(|_| ())?.expect("it has no limit"))?;
-            dataset.end_load(id);
-        }
-        self.machine.note_cold(&dataset);
-        // One thread runs both jobs, in the order in which they began.
-        if self.worker.checkpoint.is_none()
-            && let Some(cleanup) = dataset.next_cleanup()
-        {
-            let done = cleanup.run(self.peer().storage().engines().kv.as_ref())?;
-            dataset.cleanup_done(done);
-        }
-        Ok(())
-    }
+fn library(name: &str) -> String {
+    format!("#!lua name={name}\nredis.register_function('{name}', function() end)")
 }
 
-/// Changes the entries that a replica is about to execute.
-pub(super) fn break_task(task: &mut ApplyTask, replica: &Running, sabotage: Sabotage) {
-    for entry in task.entries.iter_mut().map(|it| &mut it.entry) {
-        let is_reset = entry.context == RESET_CONTEXT;
-        match sabotage {
-            Sabotage::IgnoreStubs if is_stub(entry) => entry.context.clear(),
-            Sabotage::SkipReset if is_reset => entry.data.clear(),
-            Sabotage::KeepTimeAtReset if is_reset && !replica.peer().is_leader() => {
-                let mut reset = RaftCmdRequest::decode(entry.data.clone()).expect("an entry");
-                reset.header.get_or_insert_default().now_ms =
-                    replica.machine.dataset().read().now_ms();
-                entry.data = reset.encode_to_vec().into();
-            }
-            _ => {}
-        }
-    }
-}
-
-/// Changes what a witness says about itself.
-pub(super) fn break_message(envelope: &mut RaftMessage, sabotage: Sabotage) {
-    let is_report = envelope
-        .message
-        .as_ref()
-        .is_some_and(|it| it.msg_type == MessageType::MsgHeartbeatResponse as i32);
-    match (sabotage, &mut envelope.log_end) {
-        (Sabotage::ElectWitness, _) if !is_report => envelope.is_witness = false,
-        (Sabotage::IgnoreEndOfWitness, Some(end)) if is_report => end.last_index = 0,
-        _ => {}
+fn definition(args: &[&str]) -> Request {
+    let mut commands = BytesMut::new();
+    framing::push(
+        &mut commands,
+        &Vec::from_iter(args.iter().map(|it| it.as_bytes())),
+    );
+    Request {
+        commands: commands.freeze(),
+        changes_definitions: true,
+        ..Request::default()
     }
 }

@@ -1,5 +1,6 @@
 //! One node of the simulated world: its disk, its clock, and its running process.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -9,33 +10,22 @@ use std::time::Duration;
 
 use keyspace::dataset::RECORD_FORMAT;
 use keyspace::types::Limits;
-use parking_lot::{Mutex, RwLock};
-use prost::Message as _;
-use raft::eraftpb::{Entry, EntryType};
 use raftstore::clock::Now;
-use raftstore::{
-    ApplyTask, DriverOptions, Lease, Peer, PeerConfig, ReadLeases, SharedLimits, SharedPriority,
-    UpgradeHold,
-};
+use raftstore::{Lease, Peer, PeerConfig, ReadLeases, SharedLimits, SharedPriority, UpgradeHold};
 use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
-use state_machine::{Machine, PendingRequests};
 use storage::engine::memory::MemoryEngine;
-use storage::engine::{Durability, Engines};
-use storage::ids::{FIRST_REGION, LogIndex, PeerId, RegionId, StoreId};
-use storage::level::{self, Level};
+use storage::engine::{Durability, Engine, Engines};
+use storage::ids::{FIRST_REGION, PeerId, RegionId, StoreId};
+use storage::level::Level;
 use storage::peer_storage::marks::Boot;
-use storage::peer_storage::{PeerStorage, PeerStorageOptions, is_stub};
-use storage::proto::command::RaftCmdRequest;
+use storage::peer_storage::{PeerStorage, PeerStorageOptions};
 use storage::proto::store::StoreIdent;
 
 use super::accidents::DiskImage;
-use super::client::Outcome;
-use super::power::End;
 use super::process::StoreProcess;
-use super::replica::{Running, Worker, open_dataset};
-use super::sabotage::{Disk, Fuse, Sabotage};
-use super::world::TICK_MS;
+use super::sabotage::{Disk, Fuse};
+use super::{Options, Sabotage};
 
 /// Time between two syncs of a log whose entries are not synced one by one.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,8 +39,16 @@ const FIRST_BOOT: u64 = 100;
 /// The id of the simulated cluster.
 const CLUSTER_ID: [u8; 16] = [7; 16];
 
-/// Outcomes of operations that callbacks have reported and the world has not yet recorded.
-pub(super) type Outcomes = Arc<Mutex<Vec<(u64, Outcome)>>>;
+/// How a node stops abruptly, which decides what remains on its disk.
+#[derive(Debug)]
+pub(super) enum End {
+    /// The operating system keeps every write.
+    Killed,
+    /// Unsynced writes up to a random point may have reached the disk.
+    PowerFailed,
+    /// Every unsynced write is lost.
+    AllUnsyncedLost,
+}
 
 /// A node's clock, with its own drift and its own wall-clock offset.
 #[derive(Clone, Copy, Debug)]
@@ -75,9 +73,10 @@ impl Clock {
     }
 
     /// Stops both clocks from the world's `time_ns` until `until_ns`.
-    pub(super) fn stop(&mut self, time_ns: u64, until_ns: u64) {
+    pub(super) fn stopped(mut self, time_ns: u64, until_ns: u64) -> Self {
         self.stopped_ns += until_ns.saturating_sub(time_ns.max(self.stopped_until_ns));
         self.stopped_until_ns = until_ns.max(self.stopped_until_ns);
+        self
     }
 
     /// What this node's clocks show at the world's `time_ns`.
@@ -108,29 +107,11 @@ pub(super) struct Timing {
 impl Timing {
     /// Few ticks, and quick elections.
     const QUICK: Self = Self {
-        tick_ms: TICK_MS,
+        tick_ms: 25,
         heartbeat_ticks: 2,
         loyalty_ticks: 8,
         election_ticks: 12,
     };
-}
-
-/// An applied entry, for the check that all replicas apply the same log.
-pub(super) struct AppliedEntry {
-    pub(super) index: u64,
-    pub(super) term: u64,
-    /// `None` for a stub.
-    pub(super) data: Option<bytes::Bytes>,
-}
-
-impl AppliedEntry {
-    pub(super) fn of(entry: &Entry) -> Self {
-        Self {
-            index: entry.index,
-            term: entry.term,
-            data: (!is_stub(entry)).then(|| entry.data.clone()),
-        }
-    }
 }
 
 /// One node.
@@ -138,13 +119,10 @@ pub(super) struct Node {
     pub(super) store: StoreId,
     pub(super) kv: BTreeMap<RegionId, Arc<MemoryEngine>>,
     pub(super) raft: Arc<MemoryEngine>,
-    pub(super) clock: Clock,
+    pub(super) clock: Rc<Cell<Clock>>,
     pub(super) timing: Timing,
-    /// The Root's replica. A sharded world keeps its replicas itself.
-    pub(super) running: Option<Running>,
-    /// Counts the node's starts. Events for an earlier start are void.
-    pub(super) incarnation: u64,
-    pub(super) paused_until_ns: u64,
+    /// Counts the node's starts.
+    incarnation: u64,
     /// The apply worker executes nothing before this time.
     pub(super) applies_from_ns: u64,
     /// How long its store thread stalls when it wakes next.
@@ -157,13 +135,13 @@ pub(super) struct Node {
     /// The directive `memory-only`.
     pub(super) memory_only: bool,
     pub(super) process: Option<StoreProcess>,
-    /// When the store thread wakes next.
-    pub(super) wakes_ns: Option<u64>,
-    /// The duration of a write of the log. If the range is empty, a write ends within the event that causes it.
+    /// The duration of a write of the log. If the range is empty, a write takes no time.
     pub(super) write_ns: Range<u64>,
     pub(super) disk_hangs_until_ns: u64,
     /// A test has made its data diverge, so the node is allowed to stop.
     pub(super) is_wrong: bool,
+    /// Its apply worker skips the next command, as a bug or faulty memory might.
+    pub(super) forgets: bool,
     /// The node has lost its disk once, and must be replaced.
     pub(super) is_lost: bool,
     /// The node belongs to a second cluster.
@@ -189,47 +167,49 @@ impl Node {
     pub(super) fn new(
         store: StoreId,
         initial_members: Vec<StoreId>,
-        retention: u64,
-        durability: Durability,
+        options: &Options,
         rng: &mut ChaCha8Rng,
     ) -> Self {
+        let (mut clock, read_leases) = (Clock::new(rng), ReadLeases::default());
+        if options.has_right_clocks {
+            clock.wall_offset_ms = 0;
+        }
+        read_leases.set(options.read_leases);
         Self {
             store,
             kv: BTreeMap::new(),
             raft: MemoryEngine::new(),
-            clock: Clock::new(rng),
+            clock: Rc::new(clock.into()),
             timing: Timing::QUICK,
-            running: None,
             incarnation: 0,
-            paused_until_ns: 0,
             applies_from_ns: 0,
             next_stall_ns: 0,
             priority: SharedPriority::default(),
-            read_leases: ReadLeases::default(),
-            executes: level::NEWEST,
+            read_leases,
+            executes: options.executes,
             upgrade_hold: UpgradeHold::default(),
-            memory_only: false,
+            memory_only: options.memory_only,
             process: None,
-            wakes_ns: None,
-            write_ns: 0..0,
+            write_ns: 0..options.longest_write_ms * 1_000_000,
             disk_hangs_until_ns: 0,
             is_wrong: false,
+            forgets: false,
             is_lost: false,
             is_foreign: false,
             refusal: None,
             birth: rng.random(),
             fuse: Fuse::default(),
-            durability,
+            durability: options.durability,
             boots: 0,
             lost_tail: false,
             seed: rng.random(),
             initial_members,
-            log_retention_bytes: retention,
+            log_retention_bytes: options.log_retention_bytes,
         }
     }
 
     pub(super) fn now(&self, time_ns: u64) -> Now {
-        self.clock.now(time_ns)
+        self.clock.get().now(time_ns)
     }
 
     pub(super) fn process(&mut self) -> &mut StoreProcess {
@@ -242,22 +222,6 @@ impl Node {
             sabotage,
             fuse: self.fuse.clone(),
         })
-    }
-
-    /// Starts from the contents of the disk. An error means that the power has failed again during the start.
-    ///
-    /// # Panics
-    /// When the disk does not hold a consistent state.
-    pub(super) fn start(
-        &mut self,
-        time_ns: u64,
-        snapshots: &Path,
-        sabotage: Sabotage,
-    ) -> storage::Result<()> {
-        assert!(self.running.is_none(), "{} runs already", self.store);
-        self.bootstrap(time_ns, sabotage)?;
-        self.running = Some(self.open(FIRST_REGION, 0, None, time_ns, snapshots, sabotage)?);
-        Ok(())
     }
 
     /// The engines of a Region. Creates its kv engine if it has none.
@@ -309,16 +273,15 @@ impl Node {
         )
     }
 
-    /// Opens the replica of a Region. For any Region but the Root, `root` is the Root's replica.
+    /// Opens the Peer of a Region. An error means that the power has failed.
     pub(super) fn open(
         &mut self,
         region: RegionId,
         replica_id: u64,
-        root: Option<&Running>,
         time_ns: u64,
         snapshots: &Path,
         sabotage: Sabotage,
-    ) -> storage::Result<Running> {
+    ) -> storage::Result<Peer> {
         let options = PeerStorageOptions {
             durability: self.durability,
             // With `memory-only`, entries should lose their data soon.
@@ -333,16 +296,6 @@ impl Node {
         let storage = match PeerStorage::open(self.engines(region, sabotage), region, options) {
             Err(error) if self.fuse.has_burnt() => return Err(error),
             other => other.expect("the disk holds a consistent state"),
-        };
-        let kv = Arc::clone(&self.kv[&region]);
-        let dataset = open_dataset(region, &kv).expect("the kv engine holds a consistent state");
-        let first = self.seed.wrapping_add(self.incarnation << 32);
-        let pending_requests = PendingRequests::of(self.store, first);
-        let machine = match root {
-            None => Machine::new(Arc::new(RwLock::new(dataset))).recognising(pending_requests),
-            Some(root) => root
-                .machine
-                .beside(dataset, pending_requests, replica_id > 0)?,
         };
         let lease = Arc::new(Lease::new(self.read_leases.clone()));
         let config = PeerConfig {
@@ -363,7 +316,7 @@ impl Node {
             limits: SharedLimits::new(limits()),
             executes: self.executes,
             upgrade_hold: self.upgrade_hold.clone(),
-            identity: Default::default(),
+            identity: self.process().identity.clone(),
             memory_only: self.memory_only,
             priority: self.priority.clone(),
             read_leases: self.read_leases.clone(),
@@ -377,35 +330,18 @@ impl Node {
             },
             _ => now,
         };
-        let mut worker = Worker::default();
-        worker.checked = storage.applied_index();
-        let peer = Peer::new(config, storage, lease, started).expect("raft accepts its state");
-        let options = DriverOptions {
-            active_expire: Arc::new((sabotage != Sabotage::KeepExpiredKeys).into()),
-            log_pin: None,
-        };
-        let event_loop = Rc::clone(&self.process().at(now).event_loop);
-        let links = event_loop.borrow_mut().add(peer, machine.clone(), options);
-        Ok(Running {
-            event_loop,
-            region,
-            router: links.router,
-            link: links.worker,
-            replica_id,
-            machine,
-            turns: Rc::default(),
-            kv,
-            worker,
-        })
+        Ok(Peer::new(config, storage, lease, started).expect("raft accepts its state"))
+    }
+
+    /// The number of this process's first forwarded request.
+    pub(super) fn first_request(&self) -> u64 {
+        self.seed.wrapping_add(self.incarnation << 32)
     }
 
     /// Stops at once.
     pub(super) fn end(&mut self, end: &End, rng: &mut ChaCha8Rng) {
-        self.lost_tail = self.may_lack_tail();
-        self.running = None;
-        (self.process, self.wakes_ns, self.disk_hangs_until_ns) = Default::default();
+        (self.process, self.disk_hangs_until_ns) = Default::default();
         self.fuse.clear();
-        self.paused_until_ns = 0;
         for engine in self.kv.values_mut().chain([&mut self.raft]) {
             *engine = match end {
                 End::Killed => engine.kill(),
@@ -420,26 +356,20 @@ impl Node {
         self.lost_tail |= self.durability == Durability::Buffered;
     }
 
-    /// Whether the node may have lost its log's tail, or will lose it.
-    pub(super) fn may_lack_tail(&self) -> bool {
-        let running = self.running.as_ref();
-        let lost_tail = running.map_or(self.lost_tail, |running| running.peer().may_lack_tail());
-        lost_tail || self.durability == Durability::Buffered && self.fuse.is_set()
-    }
-
     /// Replaces a lost disk with an empty one.
     pub(super) fn replace_disk(&mut self, rng: &mut ChaCha8Rng) {
-        assert!(self.running.is_none(), "{} runs", self.store);
+        assert!(self.process.is_none(), "{} runs", self.store);
         self.kv.clear();
         self.raft = MemoryEngine::new();
         self.birth = rng.random();
         self.is_lost = true;
     }
 
-    /// A copy of what is synced on the disk.
+    /// A copy of the disk.
     pub(super) fn copy_disk(&mut self, snapshots: Vec<(PathBuf, Vec<u8>)>) -> DiskImage {
         // A power cut ends the use of an engine, so the node gets a copy too.
         let copy = |engine: &mut Arc<MemoryEngine>| {
+            engine.sync().expect("it works");
             let image = engine.power_cut(None);
             *engine = engine.power_cut(None);
             image
@@ -458,15 +388,9 @@ impl Node {
 
     /// Replaces the disk with a copy from the first cluster.
     pub(super) fn insert_disk(&mut self, image: DiskImage) {
-        assert!(self.running.is_none(), "{} runs", self.store);
+        assert!(self.process.is_none(), "{} runs", self.store);
         (self.kv, self.raft, self.birth) = (image.kv, image.raft, image.birth);
         (self.is_lost, self.is_foreign, self.refusal) = (false, false, None);
-    }
-
-    pub(super) fn applied(&self) -> LogIndex {
-        self.running
-            .as_ref()
-            .map_or(LogIndex(0), |running| running.peer().applied())
     }
 }
 
@@ -493,41 +417,6 @@ fn bootstrap_region(peers: &[(StoreId, PeerId)]) -> storage::proto::store::Regio
             })
             .collect(),
         hash_seed: HASH_SEED.to_vec().into(),
-    }
-}
-
-/// The entries of a task, in the form in which the checker compares them across replicas.
-pub(super) fn entries_of(task: &ApplyTask) -> Vec<AppliedEntry> {
-    (task.entries.iter())
-        .map(|committed| AppliedEntry::of(&committed.entry))
-        .collect()
-}
-
-/// Empties the first entry that has commands and no callback. Returns false if there is no such entry.
-pub(super) fn lose_command(task: &mut ApplyTask) -> bool {
-    let lost = task.entries.iter_mut().find(|committed| {
-        let entry = &committed.entry;
-        let has_requests = RaftCmdRequest::decode(entry.data.clone())
-            .is_ok_and(|request| !request.requests.is_empty());
-        entry.get_entry_type() == EntryType::EntryNormal
-            && has_requests
-            && committed.callbacks.is_empty()
-    });
-    lost.map(|committed| committed.entry.data.clear()).is_some()
-}
-
-/// Makes this replica draw different random numbers from the others.
-pub(super) fn draw_anew(task: &mut ApplyTask, store: StoreId) {
-    for committed in &mut task.entries {
-        let entry = &mut committed.entry;
-        if entry.get_entry_type() != EntryType::EntryNormal || entry.data.is_empty() {
-            continue;
-        }
-        let mut request = RaftCmdRequest::decode(entry.data.clone()).expect("an entry");
-        if let Some(header) = &mut request.header {
-            header.seed ^= store.get();
-        }
-        entry.data = request.encode_to_vec().into();
     }
 }
 

@@ -9,7 +9,10 @@ use std::time::Duration;
 use os::link_health::LinkHealth;
 use parking_lot::Mutex;
 use raftstore::clock::Now;
-use raftstore::{DiskJob, EventLoop, FreeSpace, GroupCommit, Host, Members, StoreTransport};
+use raftstore::{
+    ApplyBudget, DiskJob, EventLoop, FreeSpace, GroupCommit, Host, Members, SharedIdentity,
+    StoreTransport,
+};
 use storage::engine::Engine;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::{RaftMessage, SnapshotArrival};
@@ -24,7 +27,7 @@ pub(super) struct Output {
     pub(super) messages: Vec<RaftMessage>,
     pub(super) snapshots: Vec<(RaftMessage, SnapshotSource)>,
     /// The nodes whose snapshots a Peer has cancelled.
-    pub(super) stopped: Vec<StoreId>,
+    pub(super) stopped: Vec<(RegionId, StoreId)>,
     pub(super) jobs: Vec<DiskJob>,
     /// Why the node must stop for good.
     pub(super) refusal: Option<String>,
@@ -35,7 +38,7 @@ struct HostState {
     now: Now,
     is_disk_low: bool,
     space_measurements: u64,
-    arrival: Option<SnapshotArrival>,
+    arrivals: BTreeMap<RegionId, SnapshotArrival>,
     links: BTreeMap<StoreId, LinkHealth>,
     output: Output,
 }
@@ -96,12 +99,12 @@ impl StoreTransport for SimHost {
         self.0.lock().output.snapshots.push((message, source));
     }
 
-    fn stop_snapshot(&self, _: RegionId, to: StoreId) {
-        self.0.lock().output.stopped.push(to);
+    fn stop_snapshot(&self, region: RegionId, to: StoreId) {
+        self.0.lock().output.stopped.push((region, to));
     }
 
-    fn arrival(&self, _: RegionId) -> Option<SnapshotArrival> {
-        self.0.lock().arrival
+    fn arrival(&self, region: RegionId) -> Option<SnapshotArrival> {
+        self.0.lock().arrivals.get(&region).copied()
     }
 
     fn link_health(&self, to: StoreId) -> LinkHealth {
@@ -120,6 +123,8 @@ struct InFlight {
 /// The store thread of a node, from its start to its crash.
 pub(super) struct StoreProcess {
     pub(super) event_loop: Rc<RefCell<EventLoop>>,
+    pub(super) identity: SharedIdentity,
+    pub(super) budget: Arc<ApplyBudget>,
     host: Arc<SimHost>,
     raft: Arc<dyn Engine>,
     in_flight: Option<InFlight>,
@@ -143,6 +148,8 @@ impl StoreProcess {
         );
         Self {
             event_loop: Rc::new(RefCell::new(event_loop)),
+            identity: SharedIdentity::default(),
+            budget: Arc::default(),
             host,
             raft,
             in_flight: None,
@@ -160,8 +167,8 @@ impl StoreProcess {
         self.host.measure_space();
     }
 
-    pub(super) fn set_arrival(&self, arrival: Option<SnapshotArrival>) {
-        self.host.0.lock().arrival = arrival;
+    pub(super) fn set_arrivals(&self, arrivals: BTreeMap<RegionId, SnapshotArrival>) {
+        self.host.0.lock().arrivals = arrivals;
     }
 
     /// Sets what the transport has measured.
@@ -241,9 +248,7 @@ impl StoreProcess {
 }
 
 /// Separates a full disk, which the server handles, from the only other error of a simulated disk: a power cut.
-pub(super) fn unless_power_fails<T>(
-    result: storage::Result<T>,
-) -> storage::Result<storage::Result<T>> {
+fn unless_power_fails<T>(result: storage::Result<T>) -> storage::Result<storage::Result<T>> {
     match result {
         Ok(_) | Err(storage::Error::Full) => Ok(result),
         Err(error) => Err(error),

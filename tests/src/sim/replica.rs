@@ -1,65 +1,130 @@
-//! A running replica: the handles of its Peer, and the simulation's stand-in for its apply worker.
+//! A running replica: the handles of its Peer, and the server's [`ApplyWorker`] with the simulation as its host.
 
-use std::cell::{Ref, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::collections::VecDeque;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use keyspace::dataset::{Checkpoint, CheckpointDone, Dataset, DatasetOptions, FlushedRecords};
+use keyspace::dataset::{Dataset, DatasetOptions, FlushedRecords};
 use node::region::replica::Turns;
-use raftstore::{ApplyMessage, ApplyReport, ApplyTask, EventLoop, Peer, RaftRouter, WorkerLink};
-use state_machine::{Machine, SaveGuard};
-use storage::engine::Reader as _;
-use storage::engine::memory::MemoryEngine;
+use parking_lot::RwLock;
+use raftstore::{
+    AfterTurn, Applied, ApplyMessage, ApplyTask, ApplyWorker, Background, BackgroundStep,
+    CheckpointJob, DriverOptions, EventLoop, OpenDataset, Peer, RaftRouter, StoreOptions,
+    WorkerHost,
+};
+use state_machine::{Machine, PendingRequests, SaveGuard};
+use storage::engine::Engine;
 use storage::ids::{LogIndex, RegionId};
-use storage::peer_storage::InstallStep;
 use storage::proto::shard::SlotRange;
-use storage::snapshot::ValueSink;
+use tokio::sync::Notify;
 
-use super::memory_only::CHECKPOINT_BYTES;
+use super::Sabotage;
 use super::node::HASH_SEED;
-use super::process::unless_power_fails;
-use super::sabotage::{Sabotage, is_record_of_key};
+use super::sabotage::is_record_of_key;
+use super::store::Store;
 
-/// What the driver has handed to the apply worker.
-pub(super) enum Work {
-    Task(ApplyTask),
-    Install(InstallStep),
-}
+/// `checkpoint-size`. With `memory-only` it is so small that a fill of a few keys takes several steps, and a snapshot several chunks.
+const CHECKPOINT_BYTES: [usize; 2] = [256 << 10, 6 << 10];
 
 /// The state of a replica from the node's start to its crash.
 pub(super) struct Running {
-    pub(super) event_loop: Rc<RefCell<EventLoop>>,
+    event_loop: Rc<RefCell<EventLoop>>,
     pub(super) region: RegionId,
     pub(super) router: RaftRouter,
-    pub(super) link: WorkerLink,
     /// 0 unless the Region is placed.
     pub(super) replica_id: u64,
     pub(super) machine: Machine,
     pub(super) turns: Rc<Turns>,
-    pub(super) kv: Arc<MemoryEngine>,
-    pub(super) worker: Worker,
-}
-
-/// The state of a replica's apply worker.
-#[derive(Default)]
-pub(super) struct Worker {
-    pub(super) queue: VecDeque<Work>,
-    pub(super) checkpoint: Option<Checkpoint>,
-    /// A snapshot is being installed, so nothing else may be written to the kv engine.
-    pub(super) is_replacing: bool,
+    pub(super) worker: Rc<Worker>,
     /// The checkers have seen the entries up to this index.
-    pub(super) checked: LogIndex,
-    /// Apply skips the next command, as a bug or faulty memory might.
-    pub(super) forgets: bool,
-    /// Set while the node saves its keys in order to stop.
-    pub(super) stops: Option<SaveGuard>,
-    /// If the checkpoint under way ends a fill, the digest of the memory when it began.
-    filled_digest: Option<u64>,
+    pub(super) checked: Cell<LogIndex>,
+    /// Set while the node saves its keys.
+    pub(super) saves: RefCell<Option<SaveGuard>>,
 }
 
 impl Running {
+    /// Opens a replica from the node's disks. For any Region but the Root, `root` is the Root's machine.
+    pub(super) fn open(
+        store: &Rc<Store>,
+        region: RegionId,
+        replica_id: u64,
+        root: Option<Machine>,
+    ) -> storage::Result<Self> {
+        let (scene, now, mut node) = (&store.scene, store.now(), store.node());
+        let (time_ns, sabotage) = (scene.tasks.time_ns(), scene.options.sabotage);
+        let peer = node.open(
+            region,
+            replica_id,
+            time_ns,
+            scene.snapshots.path(),
+            sabotage,
+        )?;
+        let (records, kv) = (
+            node.kv[&region].clone(),
+            peer.storage().engines().kv.clone(),
+        );
+        let open: OpenDataset = Arc::new(move |values| {
+            let options = DatasetOptions {
+                hash_seed: HASH_SEED,
+                ..DatasetOptions::default()
+            };
+            Dataset::open_with(region, records.clone(), options, values)
+        });
+        let dataset = open(None).expect("the kv engine holds a consistent state");
+        let is_partial = dataset.apply_state().is_partial;
+        let pending = PendingRequests::of(store.id, node.first_request());
+        let machine = match root {
+            None => Machine::new(Arc::new(RwLock::new(dataset))).recognising(pending),
+            Some(root) => root.beside(dataset, pending, replica_id > 0)?,
+        };
+        let options = StoreOptions {
+            reserve: Arc::clone(&scene.reserve),
+            checkpoint_bytes: CHECKPOINT_BYTES[usize::from(scene.options.memory_only)],
+            checkpoint_interval: Duration::from_secs(60),
+            active_expire: Arc::new((sabotage != Sabotage::KeepExpiredKeys).into()),
+            log_pin: None,
+        };
+        let of_driver = DriverOptions {
+            active_expire: Arc::clone(&options.active_expire),
+            log_pin: None,
+        };
+        let process = node.process().at(now);
+        let links = (process.event_loop.borrow_mut()).add(peer, machine.clone(), of_driver);
+        let jobs = Rc::new(Jobs {
+            kv: Arc::clone(&kv),
+            machine: machine.clone(),
+            queue: RefCell::default(),
+            arrived: Notify::new(),
+            was_partial: is_partial.into(),
+            filled_digest: Cell::default(),
+        });
+        let host = SimHost {
+            store: Rc::downgrade(store),
+            region,
+            jobs: Rc::clone(&jobs),
+        };
+        let (own, budget) = (machine.clone(), &process.budget);
+        let worker = Rc::new(Worker {
+            inner: ApplyWorker::new(host, own, open, links.worker, options, budget, kv).into(),
+            mail: RefCell::default(),
+            arrived: Notify::new(),
+            jobs,
+        });
+        Ok(Self {
+            event_loop: Rc::clone(&process.event_loop),
+            region,
+            router: links.router,
+            replica_id,
+            machine,
+            turns: Rc::default(),
+            worker,
+            checked: Cell::default(),
+            saves: RefCell::default(),
+        })
+    }
+
     /// The Peer, to be inspected. Its inputs go through the router.
     pub(super) fn peer(&self) -> Ref<'_, Peer> {
         Ref::map(self.event_loop.borrow(), |it| {
@@ -71,98 +136,266 @@ impl Running {
     pub(super) fn executed(&self) -> LogIndex {
         LogIndex(self.machine.dataset().read().apply_state().applied_index)
     }
+}
 
-    /// Queues the driver's new work. Returns true if the worker was idle and has work now.
-    pub(super) fn receive_work(&mut self) -> bool {
-        let (was_idle, mut messages) = (self.worker.queue.is_empty(), Vec::new());
-        self.link.take(&mut messages, Duration::ZERO);
-        let work = messages.into_iter().filter_map(|message| match message {
-            ApplyMessage::Task(task) => Some(Work::Task(task)),
-            ApplyMessage::Install(step) => Some(Work::Install(step)),
-            _ => None,
-        });
-        self.worker.queue.extend(work);
-        was_idle && !self.worker.queue.is_empty()
+/// An apply worker, and the messages that it has not seen yet.
+pub(super) struct Worker {
+    inner: RefCell<ApplyWorker<SimHost>>,
+    mail: RefCell<Vec<ApplyMessage>>,
+    arrived: Notify,
+    jobs: Rc<Jobs>,
+}
+
+/// The queue of the checkpoint thread.
+struct Jobs {
+    kv: Arc<dyn Engine>,
+    machine: Machine,
+    queue: RefCell<VecDeque<CheckpointJob>>,
+    arrived: Notify,
+    /// The last checkpoint lacks keys.
+    was_partial: Cell<bool>,
+    /// If the checkpoint under way ends a fill, the digest of the memory when it began.
+    filled_digest: Cell<Option<u64>>,
+}
+
+impl Worker {
+    /// Keeps the driver from executing entries itself, until the worker's next turn.
+    pub(super) fn claim_entries(&self) {
+        self.inner.borrow().link().claim_entries(true);
     }
 
-    /// Runs a step of a snapshot's installation, after the checkpoint that is under way. An error means that the power has failed.
-    pub(super) fn install(
-        &mut self,
-        step: &InstallStep,
-        sabotage: Sabotage,
-    ) -> storage::Result<()> {
-        self.finish_checkpoint()?;
-        let result = unless_power_fails(step.run())?;
-        if result.is_ok() {
-            self.worker.is_replacing = !step.is_last();
+    /// Takes the messages that the driver and other workers have sent.
+    pub(super) fn collect_mail(&self) {
+        let mut messages = Vec::new();
+        (self.inner.borrow().link()).take(&mut messages, Duration::ZERO);
+        messages.into_iter().for_each(|it| self.send(it));
+    }
+
+    fn send(&self, message: ApplyMessage) {
+        self.mail.borrow_mut().push(message);
+        self.arrived.notify_one();
+    }
+
+    /// Asks for a checkpoint.
+    pub(super) fn checkpoint(&self) {
+        self.send(ApplyMessage::Checkpoint(Box::new(drop)));
+    }
+
+    /// Finishes the jobs that are under way and a new checkpoint, without any time passing. An error means that the power has failed.
+    pub(super) fn checkpoint_at_once(&self) -> storage::Result<()> {
+        let is_done = |it: &mut ApplyMessage| {
+            matches!(
+                it,
+                ApplyMessage::CheckpointDone(_) | ApplyMessage::CleanupDone(_)
+            )
+        };
+        let mut messages = vec![ApplyMessage::Checkpoint(Box::new(drop))];
+        while !messages.is_empty() {
+            self.turn(&mut messages);
+            self.finish_jobs()?;
+            messages.extend(self.mail.borrow_mut().extract_if(.., is_done));
         }
-        if result.is_ok() && step.is_last() {
-            let mut dataset = self.machine.dataset().write();
-            *dataset = open_dataset_with(self.region, &self.kv, step.take_values())?;
-            self.worker.checked = dataset.checkpoint_index();
-            self.machine.note_cold(&dataset);
-            self.machine.note_replaced(&dataset)?;
-            if sabotage != Sabotage::KeepPendingRequests {
-                self.machine.pending_requests().forget();
+        Ok(())
+    }
+
+    /// Runs the jobs that are under way, without any time passing.
+    pub(super) fn finish_jobs(&self) -> storage::Result<()> {
+        while self.run_job()? {}
+        Ok(())
+    }
+
+    /// Runs the oldest job. Returns false if there is none.
+    fn run_job(&self) -> storage::Result<bool> {
+        let Some(mut job) = self.jobs.queue.borrow_mut().pop_front() else {
+            return Ok(false);
+        };
+        let message = job.run(&*self.jobs.kv, self.jobs.machine.stats())?;
+        message.into_iter().for_each(|it| self.send(it));
+        Ok(true)
+    }
+
+    fn turn(&self, messages: &mut Vec<ApplyMessage>) -> AfterTurn {
+        let is_done = |it: &ApplyMessage| matches!(it, ApplyMessage::CheckpointDone(_));
+        if messages.iter().any(is_done)
+            && let Some(digest) = self.jobs.filled_digest.take()
+        {
+            // The check must come before any further entry.
+            self.turn(&mut Vec::from_iter(
+                messages.extract_if(.., |it| is_done(it)),
+            ));
+            self.jobs.assert_saved(digest);
+        }
+        self.inner.borrow_mut().turn(messages)
+    }
+}
+
+impl Jobs {
+    fn assert_saved(&self, digest: u64) {
+        let (mut dataset, flushed) = (self.machine.dataset().write(), FlushedRecords::default());
+        let durable = dataset.durable().expect("the checkpoint is full");
+        dataset.set_obsolete(flushed.clone());
+        // A digest would miss an old record in a slot without keys.
+        let records = self.kv.scan(b"", b"").flatten();
+        let keys = records
+            .filter(|(key, value)| is_record_of_key(key) && !flushed.is_obsolete(key, value));
+        assert_eq!(
+            (durable.digest().expect("a digest"), keys.count() as u64),
+            (digest, durable.count_keys_in(&[SlotRange::ALL])),
+            "a full checkpoint differs from the memory"
+        );
+    }
+}
+
+impl Store {
+    /// The thread of a replica's apply worker. An error means that the power has failed.
+    pub(super) async fn work(self: Rc<Self>, worker: Rc<Worker>) -> storage::Result<()> {
+        let scene = &self.scene;
+        loop {
+            // Now and then followers are far ahead of their leader.
+            let is_late = scene.any(0..1_000) < scene.network.borrow().faults.late_permille.into();
+            let delay_ns = scene.any(0..if is_late { 40_000_000 } else { 500_000 });
+            scene.tasks.sleep(Duration::from_nanos(delay_ns)).await;
+            let stalled_until_ns = self.node().applies_from_ns;
+            scene.tasks.sleep_until(Some(stalled_until_ns)).await;
+            let mut messages = worker.mail.take();
+            if !messages.is_empty() {
+                self.wake();
+            }
+            let sleep = match worker.turn(&mut messages) {
+                AfterTurn::Sleep(time) => time,
+                AfterTurn::Rest | AfterTurn::Stop => Duration::from_secs(1),
+            };
+            // The worker writes the records of a snapshot itself.
+            self.node().fuse.check()?;
+            scene.tasks.timeout(sleep, worker.arrived.notified()).await;
+        }
+    }
+
+    /// The checkpoint thread of a replica. An error means that the power has failed.
+    pub(super) async fn run_jobs(self: Rc<Self>, worker: Rc<Worker>) -> storage::Result<()> {
+        loop {
+            while worker.jobs.queue.borrow().is_empty() {
+                worker.jobs.arrived.notified().await;
+            }
+            self.scene.rest_ms(0..20).await;
+            worker.run_job()?;
+        }
+    }
+}
+
+struct SimHost {
+    store: Weak<Store>,
+    region: RegionId,
+    jobs: Rc<Jobs>,
+}
+
+impl SimHost {
+    fn store(&self) -> Rc<Store> {
+        self.store.upgrade().expect("a worker runs in its process")
+    }
+}
+
+impl WorkerHost for SimHost {
+    type Background = Steps;
+
+    fn now(&self) -> Instant {
+        let scene = &self.store().scene;
+        scene.began + Duration::from_nanos(scene.tasks.time_ns())
+    }
+
+    fn cpu_time(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn resident_bytes(&self) -> Option<u64> {
+        None
+    }
+
+    fn hand_over(&self, job: CheckpointJob) {
+        let jobs = &self.jobs;
+        if matches!(job, CheckpointJob::Checkpoint(_)) {
+            let dataset = jobs.machine.dataset().read();
+            let is_partial = dataset.apply_state().is_partial;
+            if jobs.was_partial.replace(is_partial) && !is_partial && dataset.has_all_records() {
+                (jobs.filled_digest).set(Some(dataset.digest().expect("a digest")));
             }
         }
-        self.link.report(ApplyReport::Installed(result));
-        Ok(())
+        jobs.queue.borrow_mut().push_back(job);
+        jobs.arrived.notify_one();
     }
 
-    /// Begins a checkpoint, unless one is under way or a snapshot is being installed.
-    pub(super) fn freeze(&mut self) {
-        let worker = &mut self.worker;
-        if worker.checkpoint.is_none() && !worker.is_replacing {
-            let mut dataset = self.machine.dataset().write();
-            let ends_fill = dataset.has_all_records() && dataset.apply_state().is_partial;
-            worker.filled_digest = ends_fill.then(|| dataset.digest().expect("a digest"));
-            worker.checkpoint = self.machine.freeze(&mut dataset, CHECKPOINT_BYTES);
+    fn spawn(&self, _: &str, step: BackgroundStep) -> std::io::Result<Steps> {
+        let steps = Steps(Rc::new(Some(step).into()));
+        let own = Rc::downgrade(&steps.0);
+        self.store().spawn(async move |store| {
+            // With slow disks, clients meet cold keys for long.
+            let most_ms = if store.scene.has_slow_work() {
+                3_000
+            } else {
+                100
+            };
+            store.scene.rest_ms(0..most_ms).await;
+            while own.upgrade().and_then(|it| Steps(it).step()).is_some() {
+                store.scene.rest_ms(0..most_ms).await;
+            }
+        });
+        Ok(steps)
+    }
+
+    /// Executes entry by entry, with the injected bugs before each, and the checkers after it.
+    fn execute(
+        &self,
+        task: &mut ApplyTask,
+        machine: &Machine,
+        goes_on: impl Fn(LogIndex) -> bool,
+    ) -> storage::Result<Option<Applied>> {
+        let (store, mut applied) = (self.store(), None);
+        let mut entries = VecDeque::from(std::mem::take(&mut task.entries));
+        while let Some(mut next) = entries.pop_front_if(|it| goes_on(LogIndex(it.entry.index))) {
+            store.check_entry(self.region, &next.entry);
+            store.inject(self.region, &mut next);
+            let one = ApplyTask {
+                entries: vec![next],
+            };
+            match store.scene.meter.charge(store.id, || one.execute(machine)) {
+                Ok(executed) => applied = executed,
+                Err(error) => {
+                    let node = store.node();
+                    assert!(node.is_wrong, "{} cannot apply: {error}", store.id);
+                    // The process ends after this turn.
+                    node.fuse.set(0);
+                    return Ok(None);
+                }
+            }
+            store.check_executed(self.region);
         }
-    }
-
-    /// Writes the checkpoint that is under way, if any.
-    pub(super) fn finish_checkpoint(&mut self) -> storage::Result<()> {
-        let Some(checkpoint) = self.worker.checkpoint.take() else {
-            return Ok(());
-        };
-        let done = checkpoint.run(&*self.peer().storage().engines().kv)?;
-        self.checkpoint_done(done)
-    }
-
-    fn checkpoint_done(&self, done: CheckpointDone) -> storage::Result<()> {
-        let mut dataset = self.machine.dataset().write();
-        self.machine.checkpoint_done(&mut dataset, done);
-        if let Some(digest) = self.worker.filled_digest {
-            // A digest would miss an old record in a slot without keys.
-            let (durable, flushed) = (dataset.durable()?, FlushedRecords::default());
-            dataset.set_obsolete(flushed.clone());
-            let records = self.kv.scan(b"", b"").flatten();
-            let keys = records
-                .filter(|(key, value)| is_record_of_key(key) && !flushed.is_obsolete(key, value));
-            assert_eq!(
-                (durable.digest()?, keys.count() as u64),
-                (digest, durable.count_keys_in(&[SlotRange::ALL])),
-                "a full checkpoint differs from the memory"
-            );
-        }
-        (self.link).report(ApplyReport::Checkpointed(dataset.checkpoint_index()));
-        Ok(())
+        task.entries = entries.into();
+        store.checkpoint_at_random(self.region);
+        Ok(applied)
     }
 }
 
-pub(super) fn open_dataset(region: RegionId, kv: &Arc<MemoryEngine>) -> storage::Result<Dataset> {
-    open_dataset_with(region, kv, None)
+/// The work of a background thread, until it has ended.
+struct Steps(Rc<RefCell<Option<BackgroundStep>>>);
+
+impl Steps {
+    /// `None` after the last step.
+    fn step(&self) -> Option<()> {
+        let mut work = self.0.borrow_mut();
+        work.take_if(|step| !step());
+        work.as_ref().map(drop)
+    }
 }
 
-fn open_dataset_with(
-    region: RegionId,
-    kv: &Arc<MemoryEngine>,
-    values: Option<Box<dyn ValueSink>>,
-) -> storage::Result<Dataset> {
-    let options = DatasetOptions {
-        hash_seed: HASH_SEED,
-        ..DatasetOptions::default()
-    };
-    Dataset::open_with(region, kv.clone(), options, values)
+impl Background for Steps {
+    fn is_running(&self) -> bool {
+        self.0.borrow().is_some()
+    }
+
+    fn wait(&self, _: Duration) {
+        self.step();
+    }
+
+    /// The data set is about to be replaced or dropped, so the present step does not matter.
+    fn join(self) {}
 }

@@ -1,4 +1,4 @@
-//! The route to a Region that both simulated worlds give to the server's [`RequestSender`].
+//! The route to a Region that the world gives to the server's [`RequestSender`].
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -184,16 +184,20 @@ impl Fuse {
         self.0.load(Ordering::Relaxed) == 1
     }
 
-    /// Counts one write. Returns true if the power fails with it.
-    fn burn(&self) -> bool {
-        match self.0.load(Ordering::Relaxed) {
-            NEVER => false,
-            1 => true,
-            left => {
-                self.0.store(left - 1, Ordering::Relaxed);
-                left == 2
-            }
+    /// Fails if the power has failed.
+    pub(super) fn check(&self) -> Result<()> {
+        match self.has_burnt() {
+            true => Err(Error::Engine("the power fails".to_owned())),
+            false => Ok(()),
         }
+    }
+
+    /// Counts one write. Fails if the power fails with it.
+    fn burn(&self) -> Result<()> {
+        if let left @ 2.. = self.0.load(Ordering::Relaxed) {
+            self.0.store(left - 1, Ordering::Relaxed);
+        }
+        self.check()
     }
 }
 
@@ -205,13 +209,6 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    fn check_power(&self) -> Result<()> {
-        match self.fuse.burn() {
-            true => Err(Error::Engine("the power fails".to_owned())),
-            false => Ok(()),
-        }
-    }
-
     /// The batch as a build with the broken rule writes it.
     fn broken(&self, batch: WriteBatch) -> Result<WriteBatch> {
         let mut broken = WriteBatch::new();
@@ -323,10 +320,10 @@ impl Reader for Disk {
 impl Engine for Disk {
     fn write(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
         let batch = self.broken(batch)?;
-        if self.check_power().is_err() {
+        if let Err(error) = self.fuse.burn() {
             // The write may or may not have reached the disk.
             self.engine.write(batch, Durability::Buffered)?;
-            return Err(Error::Engine("the power fails".to_owned()));
+            return Err(error);
         }
         match self.sabotage {
             Sabotage::SkipFsync => self.engine.write(batch, Durability::Buffered),
@@ -342,7 +339,7 @@ impl Engine for Disk {
     }
 
     fn sync(&self) -> Result<()> {
-        self.check_power()?;
+        self.fuse.burn()?;
         match self.sabotage {
             Sabotage::SkipFsync => Ok(()),
             _ => self.engine.sync(),
@@ -350,7 +347,7 @@ impl Engine for Disk {
     }
 
     fn try_ingest(&self, records: FallibleRecords<'_>) -> Result<()> {
-        self.check_power()?;
+        self.fuse.burn()?;
         if self.sabotage != Sabotage::CompactBeyondCheckpoint {
             let mut broken = records.filter_map(|it| {
                 it.map(|(key, value)| self.broken_record(key, value))

@@ -1,198 +1,237 @@
 //! Carries snapshots between simulated nodes, in place of the transport.
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
 
 use keyspace::dataset::ReceivedValues;
-use rand::RngExt as _;
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
 use storage::proto::command::{RaftMessage, SnapshotArrival};
-use storage::snapshot::{ReceivedSnapshot, SnapshotChunk, SnapshotReceiver, SnapshotSource};
+use storage::snapshot::{SnapshotChunk, SnapshotReceiver, SnapshotSource};
 
-use super::world::World;
+use super::World;
+use super::scene::{Scene, addressee};
+use super::store::Store;
 
-/// A snapshot under way.
-pub(super) struct Transfer {
-    from: StoreId,
-    to: StoreId,
+/// The time between two chunks of a snapshot from memory, so that entries are applied in all phases of its capture.
+const CHUNK_INTERVAL_NS: u64 = 5_000_000;
+
+/// The snapshots of a world.
+pub(super) struct Transfers {
+    /// Numbered in the order of their start.
+    under_way: BTreeMap<u64, Transfer>,
+    /// How long each one takes.
+    takes_ns: Range<u64>,
+    sent: u64,
+    from_memory: u64,
+}
+
+impl Default for Transfers {
+    fn default() -> Self {
+        Self {
+            under_way: BTreeMap::new(),
+            takes_ns: 1_000_000..30_000_000,
+            sent: 0,
+            from_memory: 0,
+        }
+    }
+}
+
+struct Transfer {
+    sender: Weak<Store>,
+    route: (RegionId, StoreId, StoreId),
     message: RaftMessage,
     source: SnapshotSource,
     /// The chunks that were read so far.
     chunks: Vec<SnapshotChunk>,
-    start_ns: u64,
-    takes_ns: u64,
+    time_ns: Range<u64>,
+}
+
+impl Transfer {
+    /// Reads the next chunk, or `all` that are ready. Returns whether the snapshot is whole, or `None` if more is to come.
+    fn read(&mut self, all: bool) -> Option<bool> {
+        loop {
+            let is_orphan = self.sender.strong_count() == 0;
+            match self.source.next_chunk() {
+                Ok(None) => return all.then_some(true),
+                Ok(Some(chunk)) => {
+                    // With an empty chunk, it waits for a checkpoint of its sender.
+                    let waits = chunk.bytes.is_empty();
+                    self.chunks.push(chunk);
+                    if waits {
+                        return is_orphan.then_some(false);
+                    }
+                }
+                Err(storage::Error::Abandoned(_)) => return Some(false),
+                Err(_) if is_orphan => return Some(false),
+                Err(error) => panic!("cannot read a snapshot: {error}"),
+            }
+            all.then_some(())?;
+        }
+    }
+}
+
+impl Scene {
+    pub(super) fn begin_snapshot(
+        self: &Rc<Self>,
+        from: &Rc<Store>,
+        message: RaftMessage,
+        source: SnapshotSource,
+    ) {
+        let (mut transfers, now_ns) = (self.transfers.borrow_mut(), self.tasks.time_ns());
+        transfers.sent += 1;
+        transfers.from_memory += u64::from(source.values().is_some());
+        let transfer = Transfer {
+            sender: Rc::downgrade(from),
+            route: (RegionId(message.region_id), from.id, addressee(&message)),
+            message,
+            source,
+            chunks: Vec::new(),
+            time_ns: now_ns..now_ns + self.any(transfers.takes_ns.clone()),
+        };
+        let (scene, number) = (Rc::clone(self), transfers.sent);
+        transfers.under_way.insert(number, transfer);
+        self.tasks.spawn(&self.outside, async move {
+            while let Some(wait_ns) = scene.advance_snapshot(number, false) {
+                scene.tasks.sleep(Duration::from_nanos(wait_ns)).await;
+            }
+        });
+    }
+
+    /// Reads what is due, and delivers a snapshot that is whole. Returns the time until the next call.
+    fn advance_snapshot(&self, number: u64, is_hurried: bool) -> Option<u64> {
+        let mut transfers = self.transfers.borrow_mut();
+        let transfer = transfers.under_way.get_mut(&number)?;
+        let left_ns = transfer.time_ns.end.saturating_sub(self.tasks.time_ns());
+        let is_due = left_ns == 0 || is_hurried;
+        if !is_due && transfer.source.values().is_none() {
+            return Some(left_ns);
+        }
+        let Some(is_whole) = transfer.read(is_due) else {
+            return Some(CHUNK_INTERVAL_NS);
+        };
+        self.end_snapshot(transfers.under_way.remove(&number)?, is_whole);
+        None
+    }
+
+    /// Hands a whole snapshot to its receiver, if the network allows that. Then reports to the sender.
+    fn end_snapshot(&self, transfer: Transfer, is_whole: bool) {
+        let ((region, from, to), source) = (transfer.route, &transfer.source);
+        let is_lost = || self.any(0..1_000) < self.network.borrow().faults.lost_permille.into();
+        let arrives = is_whole && !self.network.borrow().is_cut(from, to) && !is_lost();
+        let receiver = self.store(to).filter(|_| arrives);
+        let received = receiver.and_then(|store| {
+            self.summary.borrow_mut().snapshots += 1;
+            let dir = self.snapshots.path().join(to.to_string());
+            store.with_router(region, |router| {
+                let file = SnapshotReceiver::create(&dir, region, source.index(), source.term());
+                let mut file = (file.expect("a file")).with_sink(Box::<ReceivedValues>::default());
+                (transfer.chunks.iter())
+                    .for_each(|chunk| file.accept(chunk).expect("a whole chunk"));
+                router.step_snapshot(transfer.message, file.finish().expect("a whole snapshot"));
+            })
+        });
+        if let Some(sender) = transfer.sender.upgrade() {
+            let is_confirmed = received.is_some() && !is_lost();
+            sender.with_router(region, |it| it.report_snapshot(to, is_confirmed));
+        }
+    }
+
+    pub(super) fn stop_snapshot(&self, region: RegionId, from: StoreId, to: StoreId) {
+        let under_way = &mut self.transfers.borrow_mut().under_way;
+        let newest = under_way
+            .iter()
+            .rfind(|(_, it)| it.route == (region, from, to));
+        if let Some(transfer) = newest
+            .map(|(number, _)| *number)
+            .and_then(|it| under_way.remove(&it))
+        {
+            self.end_snapshot(transfer, false);
+        }
+    }
+
+    /// For each Region, the newest snapshot on its way to this node from a running sender. One nanosecond stands for one byte.
+    pub(super) fn arriving_at(&self, store: StoreId) -> BTreeMap<RegionId, SnapshotArrival> {
+        let arrival = |transfer: &Transfer| {
+            let ((region, from, to), Range { start, end }) =
+                (transfer.route, transfer.time_ns.clone());
+            let passed_ns = self.tasks.time_ns().min(end) - start;
+            let arrival = SnapshotArrival {
+                sender: from.get(),
+                index: transfer.source.index().get(),
+                term: transfer.source.term().get(),
+                percent: (passed_ns * 100 / (end - start).max(1)) as u32,
+                bytes: passed_ns,
+                seconds_left: (end - start - passed_ns).div_ceil(1_000_000_000),
+            };
+            let arrives = to == store
+                && self.store(from).is_some()
+                && !self.network.borrow().is_cut(from, to);
+            arrives.then_some((region, arrival))
+        };
+        let transfers = self.transfers.borrow();
+        transfers.under_way.values().filter_map(arrival).collect()
+    }
 }
 
 impl World {
     /// From now on a snapshot transfer takes at most `ms`.
-    pub fn slow_snapshots(&mut self, ms: u64) {
-        self.snapshot_ns = ms * 1_000_000 / 30..ms * 1_000_000;
+    pub fn slow_snapshots(&self, ms: u64) {
+        self.scene.transfers.borrow_mut().takes_ns = ms * 1_000_000 / 30..ms * 1_000_000;
     }
 
     /// From now on a snapshot transfer takes exactly `ms`.
-    pub fn time_snapshots(&mut self, ms: u64) {
-        self.snapshot_ns = ms * 1_000_000..ms * 1_000_000 + 1;
+    pub fn time_snapshots(&self, ms: u64) {
+        self.scene.transfers.borrow_mut().takes_ns = ms * 1_000_000..ms * 1_000_000 + 1;
     }
 
     /// The number of snapshots sent so far.
     pub fn snapshots_sent(&self) -> u64 {
-        self.snapshots_sent
+        self.scene.transfers.borrow().sent
     }
 
     /// How many of them were from memory.
     pub fn snapshots_from_memory(&self) -> u64 {
-        self.snapshots_from_memory
+        self.scene.transfers.borrow().from_memory
     }
 
     /// The rate, in bytes per second, to which this leader throttles writers.
     pub fn slowed_to(&self, leader: u64) -> Option<u64> {
-        let running = self.nodes[&StoreId(leader)].running.as_ref()?;
-        running.peer().status().slowed_to
+        self.try_root(leader, |it| it.peer().status().slowed_to)?
     }
 
     /// The senders of the snapshots that are under way.
     pub fn snapshot_senders(&self) -> Vec<u64> {
-        self.transfers.values().map(|it| it.from.get()).collect()
+        let transfers = self.scene.transfers.borrow();
+        transfers
+            .under_way
+            .values()
+            .map(|it| it.route.1.get())
+            .collect()
     }
 
     /// The log indexes of the snapshots that are under way, the oldest first.
     pub fn snapshot_indexes(&self) -> Vec<LogIndex> {
-        let transfers = self.transfers.values();
-        transfers.map(|it| it.source.index()).collect()
+        let transfers = self.scene.transfers.borrow();
+        transfers
+            .under_way
+            .values()
+            .map(|it| it.source.index())
+            .collect()
     }
 
     /// Tells a sender that its snapshot has failed, although the snapshot stays under way.
-    pub fn misreport_snapshot(&mut self, from: u64, to: u64) {
-        self.report_snapshot(StoreId(from), StoreId(to), false);
+    pub fn misreport_snapshot(&self, from: u64, to: u64) {
+        (self.store(from)).with_router(FIRST_REGION, |it| it.report_snapshot(StoreId(to), false));
+        self.settle();
     }
 
     /// Delivers all snapshots that are under way, the newest first. No receiver handles a Ready in between.
-    pub fn deliver_snapshots_at_once(&mut self) {
-        while let Some((&number, _)) = self.transfers.last_key_value() {
-            self.deliver_snapshot(number);
+    pub fn deliver_snapshots_at_once(&self) {
+        for number in (1..=self.snapshots_sent()).rev() {
+            self.scene.advance_snapshot(number, true);
         }
+        self.settle();
     }
-
-    /// Starts a transfer. Returns the receiver and the duration.
-    pub(super) fn begin_snapshot(
-        &mut self,
-        from: StoreId,
-        message: RaftMessage,
-        source: SnapshotSource,
-    ) -> (StoreId, u64) {
-        let to = StoreId(message.to_peer.as_ref().expect("an addressee").store_id);
-        let takes_ns = self.rng.random_range(self.snapshot_ns.clone());
-        self.snapshots_sent += 1;
-        self.snapshots_from_memory += u64::from(source.values().is_some());
-        let transfer = Transfer {
-            from,
-            to,
-            message,
-            source,
-            chunks: Vec::new(),
-            start_ns: self.time_ns,
-            takes_ns,
-        };
-        self.transfers.insert(self.snapshots_sent, transfer);
-        (to, takes_ns)
-    }
-
-    /// The newest snapshot on its way to this node from a running sender. One nanosecond stands for one byte.
-    pub(super) fn arriving_at(&self, store: StoreId) -> Option<SnapshotArrival> {
-        let arrives = |it: &&Transfer| {
-            it.to == store && self.is_up(it.from.get()) && !self.network.is_cut(it.from, store)
-        };
-        let transfer = self.transfers.values().rfind(arrives)?;
-        let passed_ns = (self.time_ns - transfer.start_ns).min(transfer.takes_ns);
-        Some(SnapshotArrival {
-            sender: transfer.from.get(),
-            index: transfer.source.index().get(),
-            term: transfer.source.term().get(),
-            percent: (passed_ns * 100 / transfer.takes_ns.max(1)) as u32,
-            bytes: passed_ns,
-            seconds_left: (transfer.takes_ns - passed_ns).div_ceil(1_000_000_000),
-        })
-    }
-
-    /// Reads one more chunk of each snapshot from this node's memory, so that entries are applied in all phases of its capture.
-    pub(super) fn read_snapshots_of(&mut self, from: StoreId) {
-        let mut abandoned = Vec::new();
-        for (number, transfer) in &mut self.transfers {
-            if transfer.from == from && transfer.source.values().is_some() {
-                match transfer.source.next_chunk() {
-                    Ok(chunk) => transfer.chunks.extend(chunk),
-                    Err(storage::Error::Abandoned(_)) => abandoned.push(*number),
-                    // The power has failed, which the next write notices too.
-                    Err(_) => {}
-                }
-            }
-        }
-        abandoned.into_iter().for_each(|it| self.fail_snapshot(it));
-    }
-
-    /// Receives the snapshot, steps the message and reports to the sender.
-    pub(super) fn deliver_snapshot(&mut self, number: u64) {
-        let Some(mut transfer) = self.transfers.remove(&number) else {
-            return;
-        };
-        let (from, to) = (transfer.from, transfer.to);
-        if transfer.source.values().is_some() {
-            // The transport would wait for it.
-            self.finish_checkpoint(from);
-        }
-        let ok = !self.network.is_cut(from, to) && transfer.read_rest();
-        if ok {
-            let path = self.snapshots.path().join(to.to_string());
-            let file = receive(&path, FIRST_REGION, &transfer.source, transfer.chunks);
-            self.deliver(to, transfer.message, Some(file));
-        }
-        self.report_snapshot(from, to, ok);
-    }
-
-    pub(super) fn stop_snapshot(&mut self, from: StoreId, to: StoreId) {
-        let mut transfers = self.transfers.iter();
-        if let Some((&number, _)) = transfers.rfind(|(_, it)| (it.from, it.to) == (from, to)) {
-            self.fail_snapshot(number);
-        }
-    }
-
-    pub(super) fn fail_snapshot(&mut self, number: u64) {
-        if let Some(transfer) = self.transfers.remove(&number) {
-            self.report_snapshot(transfer.from, transfer.to, false);
-        }
-    }
-
-    fn report_snapshot(&mut self, from: StoreId, to: StoreId, ok: bool) {
-        self.with_router(from, |it| it.report_snapshot(to, ok));
-        self.settle(from);
-    }
-}
-
-impl Transfer {
-    /// Reads all further chunks. Returns false if a snapshot from memory was abandoned, or its sender has crashed before its checkpoint.
-    fn read_rest(&mut self) -> bool {
-        loop {
-            match self.source.next_chunk() {
-                Ok(None) => return true,
-                Ok(Some(chunk)) if !chunk.bytes.is_empty() => self.chunks.push(chunk),
-                Ok(Some(_)) | Err(storage::Error::Abandoned(_)) => return false,
-                Err(error) => panic!("cannot read a snapshot: {error}"),
-            }
-        }
-    }
-}
-
-/// Writes the chunks into a file in `dir`, as the transport does.
-pub(super) fn receive(
-    dir: &Path,
-    region: RegionId,
-    source: &SnapshotSource,
-    chunks: Vec<SnapshotChunk>,
-) -> ReceivedSnapshot {
-    let mut receiver = SnapshotReceiver::create(dir, region, source.index(), source.term())
-        .expect("a snapshot file")
-        .with_sink(Box::<ReceivedValues>::default());
-    for chunk in chunks {
-        receiver.accept(&chunk).expect("a whole chunk");
-    }
-    receiver.finish().expect("a whole snapshot")
 }

@@ -1,478 +1,416 @@
-//! Random load and random faults from one seed.
+//! Random load, operator commands and faults from one seed. Every fault combines with every [`Topology`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
-use rand::RngExt as _;
+use keyspace::dataset::{EvictionPolicy, Resource};
 use storage::engine::Durability;
-use storage::level::{self, Level};
-use storage::proto::command::MemberAction;
+use storage::ids::{FIRST_REGION, StoreId};
+use storage::level;
+use storage::shard::commit::COORDINATOR_SLOT;
 
-use super::accidents::DiskImage;
 use super::accounts::ACCOUNTS;
-use super::client::{Client, Outcome};
+use super::clients::REGISTERS;
 use super::network::NetworkFaults;
-use super::node::Node;
-use super::sabotage::Sabotage;
-use super::world::{Options, World};
+use super::operator::Operator;
+use super::scene::Scene;
+use super::store::Store;
+use super::{Client, CommitStep, DiskImage, MoveStep, Options, Placing, Summary, World};
 
-/// Registers that the load uses.
-const KEYS: u8 = 6;
-
-/// Clients that stay connected to a node.
-const SESSIONS: usize = 2;
-
-/// Sessions write values from this number on. Other clients stay below it.
-const FIRST_OF_SESSIONS: u64 = 1_000_000;
-
-/// Rounds of load and fault.
-const ROUNDS: u32 = 120;
-
-/// One run. Every entry is synced before it is acknowledged.
-pub fn run(seed: u64, sabotage: Sabotage) -> Summary {
-    run_with(Options {
-        sabotage,
-        ..Options::new(seed)
-    })
+/// How the keys are spread over the nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topology {
+    /// One Region, whose members change.
+    Plain,
+    /// Several Regions on every node.
+    Sharded,
+    /// Regions on some of the nodes, which come and go.
+    Placed,
 }
 
-/// One run with logs that are synced once a second. Machines lose power, singly and together. The nodes that have lost their log's tail
-/// are always fewer than a majority, so no acknowledged write may be lost.
-pub fn run_unsynced(seed: u64, sabotage: Sabotage) -> Summary {
-    run_with(Options {
-        sabotage,
-        durability: Durability::Buffered,
-        ..Options::new(seed)
-    })
+/// Rounds of load and faults. A placed cluster gets twice as many: one replacement alone takes a second.
+const ROUNDS: u32 = 100;
+
+/// One run. The seed decides the number of nodes, their disks and their logs, and `options` the rest.
+pub fn run(topology: Topology, options: Options) -> Summary {
+    let options = vary(topology, options);
+    let mut swarm = Swarm::begin(match topology {
+        Topology::Plain => {
+            let scene = Scene::new(options, None);
+            scene.has_load.set(true);
+            World::start(scene)
+        }
+        Topology::Sharded => World::with_keys(options),
+        Topology::Placed => World::placed(options, placing(options.seed)),
+    });
+    swarm.run_rounds(ROUNDS << u32::from(topology == Topology::Placed));
+    swarm.finish()
 }
 
-/// One run on virtual machines, whose clocks stop while they are paused.
-pub fn run_with_stopping_clocks(seed: u64, read_leases: bool) -> Summary {
-    run_with(Options {
-        read_leases,
-        pauses_stop_clocks: true,
-        ..Options::new(seed)
-    })
+/// One run of a sharded cache, whose limit changes now and then.
+pub fn run_cache(seed: u64, resource: Resource, policy: EvictionPolicy) -> Summary {
+    let options = vary(Topology::Sharded, Options::new(seed));
+    let mut swarm = Swarm::begin(World::of_cache(options, resource, policy));
+    for _ in 0..5 {
+        swarm.run_rounds(ROUNDS / 6);
+        swarm.world.limit_below_use(0);
+    }
+    swarm.run_rounds(ROUNDS / 6);
+    swarm.world.check_eviction();
+    swarm.finish()
 }
 
-/// One run with `memory-only`. Some worlds lose power, and the others change members. In some, a majority always keeps its keys, so the
-/// cluster must never go on empty.
-pub fn run_memory_only(seed: u64, sabotage: Sabotage) -> Summary {
-    let options = Options {
-        sabotage,
-        loses_power: seed % 7 < 4,
-        ..Options::memory_only(seed)
+fn vary(topology: Topology, options: Options) -> Options {
+    // Large clusters take long, so they are rare.
+    let sizes: &[u64] = match topology {
+        Topology::Plain => &[5, 3, 3, 3],
+        Topology::Sharded if options.has_accidents => &[3, 3, 5],
+        Topology::Sharded => &[3, 1, 3, 2, 3, 5, 1, 3, 4, 9, 3, 3, 6, 3, 1, 7, 3, 5, 8],
+        Topology::Placed => &[4, 5, 3, 4, 6, 9, 7],
     };
-    let summary = run_with(options);
-    assert!(
-        summary.resets == 0 || !spares_majority(&options),
-        "seed {seed}: a Reset, although a majority had its keys"
-    );
-    summary
-}
-
-fn spares_majority(options: &Options) -> bool {
-    options.memory_only && options.seed % 7 < 2
-}
-
-/// Whether this node may end now without a save.
-fn may_fail(world: &World, store: u64) -> bool {
-    let is_safe = |node: &&Node| {
-        node.store.get() != store && world.has_keys(node.store.get()) && !node.may_lack_tail()
-    };
-    !spares_majority(&world.options)
-        || world.nodes.values().filter(is_safe).count() > world.nodes.len() / 2
-}
-
-/// One run in which disks are rolled back, and in which a majority bootstraps a second cluster on empty disks.
-pub fn run_accidents(seed: u64, sabotage: Sabotage) -> Summary {
-    run_with(Options {
-        sabotage,
-        has_accidents: true,
-        ..Options::new(seed)
-    })
-}
-
-/// One run that begins with an older version. Each node that starts again is upgraded.
-pub fn run_upgrade(seed: u64, executes: Level) -> Summary {
-    run_with(Options {
-        executes,
-        ..Options::new(seed)
-    })
-}
-
-fn run_with(options: Options) -> Summary {
     let seed = options.seed;
-    let stores = if seed.is_multiple_of(4) { 5 } else { 3 };
-    let log_retention_bytes = if seed.is_multiple_of(2) {
-        2_000
-    } else {
-        1 << 20
-    };
-    let options = Options {
+    let stores = sizes[seed as usize % sizes.len()];
+    let is_whole =
+        options.durability == Durability::Synced && !options.has_accidents && stores >= 3;
+    Options {
         stores,
         faults: NetworkFaults::LOSSY,
-        log_retention_bytes,
-        has_late_writes: seed % 13 < 7,
-        // Some worlds begin with the first release, and each node that starts again is upgraded.
-        executes: if seed % 3 == 2 && options.executes == level::NEWEST {
-            level::FIRST
+        log_retention_bytes: if seed.is_multiple_of(3) { 1 << 20 } else { 200 },
+        longest_write_ms: if seed % 13 < 7 { 0 } else { 20 },
+        loses_power: !options.memory_only || seed % 7 < 4,
+        loses_disk: is_whole && seed % 5 == 4,
+        // Each node that starts again is upgraded.
+        executes: options.executes.min(if seed % 3 == 2 {
+            level::PREVIOUS
         } else {
-            options.executes
-        },
+            level::NEWEST
+        }),
         ..options
-    };
-    let mut world = World::new(options);
-    world.elect();
-    let mut sessions = [Session::default(); SESSIONS];
-    let mut images = BTreeMap::new();
-    for round in 0..ROUNDS {
-        if options.has_accidents {
-            accident(&mut world, &mut images);
-        }
-        trouble(&mut world);
-        load(&mut world, round);
-        for session in &mut sessions {
-            session.go_on(&mut world);
-        }
-        let ms = world.rng.random_range(1..60);
-        world.run_ms(ms);
-    }
-    world.converge();
-    world.assert_linearizable();
-    world.assert_accounts();
-    Summary {
-        resets: world.resets(),
-        swapped: world.history.swapped,
-        changed: world.history.changed,
-        compared: world.history.compared,
-        member_changes: world.newest_members().conf_ver - 1,
-        acknowledged: world.acknowledged(),
-        simulated_ms: world.time_ns / 1_000_000,
     }
 }
 
-/// The statistics of a run.
-#[derive(Clone, Copy, Debug)]
-pub struct Summary {
-    /// Operations that were answered.
-    pub acknowledged: u64,
-    /// Transactions that found the watched key unchanged.
-    pub swapped: u64,
-    /// Transactions that found the watched key changed.
-    pub changed: u64,
-    /// Scripts that found the expected value.
-    pub compared: u64,
-    /// How often the cluster has gone on empty.
-    pub resets: u64,
-    /// The number of membership changes.
-    pub member_changes: u64,
-    /// Milliseconds of the world's time.
-    pub simulated_ms: u64,
+fn placing(seed: u64) -> Placing {
+    Placing {
+        // Some clusters are sharded first, and placed later.
+        replicas: if seed % 11 == 10 { 0 } else { 3 },
+        zones: [0, 0, 3, 0, 2][seed as usize % 5],
+        replace_after_ms: 300,
+        root_voters: [3, 9, 3, 5][seed as usize / 2 % 4],
+    }
 }
 
-/// Injects at most one new fault, and sometimes repairs one.
-fn trouble(world: &mut World) {
-    let stores = world.stores();
-    let store = stores[world.rng.random_range(0..stores.len())];
-    let other = stores[world.rng.random_range(0..stores.len())];
-    match world.rng.random_range(0..100) {
-        0..4 if world.is_up(store) && may_fail(world, store) => world.fail(store),
-        4..10 | 46..50 if !world.is_up(store) => start_again(world, store),
-        10..13 => world.isolate(store),
-        13..16 => world.cut(store, other),
-        16..24 => world.heal(),
-        24..28 => {
-            let ms = world.rng.random_range(10..1_500);
-            world.pause(store, ms);
+struct Swarm {
+    world: World,
+    scene: Rc<Scene>,
+    operator: Operator,
+    /// Copies of disks, for later rollbacks.
+    images: BTreeMap<u64, DiskImage>,
+}
+
+impl Swarm {
+    fn begin(world: World) -> Self {
+        let scene = Rc::clone(&world.scene);
+        world.elect();
+        world.start_load();
+        Self {
+            operator: Operator::begin(&world),
+            world,
+            scene,
+            images: BTreeMap::new(),
         }
-        28..30 => {
-            let ms = world.rng.random_range(-3_600_000..3_600_000);
-            world.jump_clock(store, ms);
-        }
-        30..33 => {
-            if let Some(leader) = world.leader() {
-                world.transfer(leader, other);
+    }
+
+    fn run_rounds(&mut self, rounds: u32) {
+        for _ in 0..rounds {
+            let mover = self.run_to_any_step();
+            if self.scene.options.has_accidents {
+                self.accident();
             }
-        }
-        33..34 => {
-            // The power fails everywhere.
-            for store in stores {
-                fail_briefly(world, store);
-            }
-        }
-        34..40 if world.options.has_accidents => fail_briefly(world, store),
-        34..40 if !world.options.loses_power => change_members(world, store),
-        // With unsynced logs the members stay fixed, so the nodes without their log's tail can be counted against a majority.
-        34..40 if world.options.durability == Durability::Buffered => fail_briefly(world, store),
-        34..40 if loses_disks(world) => lose_disk(world, store),
-        34..40 => change_members(world, store),
-        43..45 => {
-            let priority = world.rng.random_range(0..3);
-            world.prefer(store, priority);
-        }
-        45 if world.may_lose_power(store) && may_fail(world, store) => {
-            let nth = world.rng.random_range(1..12);
-            world.cut_power_at(store, nth);
-        }
-        // A firewall refuses a connection although the process runs.
-        40..43 => world.refuse(store, other),
-        76..78 if world.options.has_late_writes => {
-            let ms = world.rng.random_range(10..2_500);
-            world.hang_disk(store, ms);
-        }
-        54..76 if world.options.memory_only => trouble_memory(world, store),
-        50..54 if world.options.pauses_stop_clocks => {
-            if let Some(leader) = world.leader() {
-                pause_beyond_election(world, leader);
-            }
-        }
-        _ => {}
-    }
-}
-
-/// Sometimes copies a disk into `images`, goes back to such a copy, or runs a second cluster.
-fn accident(world: &mut World, images: &mut BTreeMap<u64, DiskImage>) {
-    match world.rng.random_range(0..60) {
-        0..2 => {
-            let store = world.rng.random_range(1..=world.options.stores);
-            images.insert(store, world.copy_disk(store));
-            start_again(world, store);
-        }
-        2 => world.roll_back_follower(images),
-        3..5 => world.run_second_cluster(),
-        _ => {}
-    }
-}
-
-/// Restarts nodes more often, also cleanly and with another directive. Gives the mode's timers the seconds that they need.
-fn trouble_memory(world: &mut World, store: u64) {
-    match world.rng.random_range(0..22) {
-        0..4 => fail_briefly(world, store),
-        4..7 if may_fail(world, store) => world.stop(store),
-        7..9 if world.options.seed % 11 < 3 => {
-            let is_on = world.rng.random();
-            world.set_memory_only(store, is_on);
-        }
-        9..14 => {
-            let ms = world.rng.random_range(500..7_000);
-            world.run_ms(ms);
-        }
-        14 => {
-            let ms = world.rng.random_range(10..2_000);
-            world.stall_apply(store, ms);
-        }
-        15.. if !world.is_up(store) => start_again(world, store),
-        15..19 => change_definitions(world),
-        _ => {}
-    }
-}
-
-/// Witnesses execute these commands too, and a Reset must leave all replicas with the same result.
-fn change_definitions(world: &mut World) {
-    let Some(leader) = world.leader() else {
-        return;
-    };
-    let number = world.rng.random_range(0..3);
-    let name = format!("l{number}");
-    match world.rng.random_range(0..6) {
-        0 => world.define(leader, &["FUNCTION", "DELETE", &name]),
-        1 => world.define(leader, &["FT.DROPINDEX", &name]),
-        2..4 => world.define(leader, &["FT.CREATE", &name, "SCHEMA", "1", "TAG"]),
-        _ => world.load_library(leader, number),
-    }
-}
-
-/// Pauses the leader while clients write elsewhere. Its own clients' reads are the first messages that it sees when it wakes.
-fn pause_beyond_election(world: &mut World, leader: u64) {
-    const STEP_MS: u64 = 250;
-    let steps = world.rng.random_range(2..8);
-    world.pause(leader, steps * STEP_MS + 1);
-    for _ in 0..steps {
-        if let Some(successor) = world.leader().filter(|it| *it != leader) {
-            let key = world.rng.random_range(0..KEYS);
-            world.invoke(successor, key, Client::Increment);
-        }
-        world.run_ms(STEP_MS);
-    }
-    for key in 0..KEYS {
-        world.invoke(leader, key, Client::Read);
-    }
-}
-
-/// A node fails, if it runs, and starts again.
-fn fail_briefly(world: &mut World, store: u64) {
-    if world.is_up(store) && may_fail(world, store) {
-        world.fail(store);
-        start_again(world, store);
-    }
-}
-
-fn start_again(world: &mut World, store: u64) {
-    world.install(store, level::NEWEST);
-    world.restart(store);
-}
-
-/// Some worlds lose a disk, and the others change members. Both together could lose a majority.
-fn loses_disks(world: &World) -> bool {
-    world.options.seed % 5 == 1
-}
-
-/// Wipes a node's disk, but only once in a run, and only after all nodes have been admitted.
-fn lose_disk(world: &mut World, store: u64) {
-    let whole = world
-        .nodes
-        .values()
-        .all(|node| !node.is_lost && world.is_admitted(node.store.get()));
-    if whole {
-        world.wipe(store);
-    }
-}
-
-/// The most nodes that a world may have.
-const MOST_STORES: usize = 9;
-
-/// A node joins, leaves, or takes another one's place, if there is a leader to ask.
-fn change_members(world: &mut World, store: u64) {
-    let Some(leader) = world.leader() else { return };
-    match world.rng.random_range(0..6) {
-        0..2 if world.stores().len() < MOST_STORES => {
-            let new = world.spawn();
-            world.change(leader, &[(MemberAction::AddLearner, new)]);
-        }
-        2..4 => world.change(leader, &[(MemberAction::Remove, store)]),
-        4 if world.stores().len() < MOST_STORES => {
-            let new = world.spawn();
-            world.change(
-                leader,
-                &[
-                    (MemberAction::AddLearner, new),
-                    (MemberAction::Remove, store),
-                ],
-            );
-        }
-        _ => {
-            // A learner becomes a voter in the same change in which a voter leaves.
-            let members = world.members(leader).unwrap_or_default();
-            let learner = members.list.iter().find(|member| !member.voter);
-            if let Some(learner) = learner.map(|member| member.store.get()) {
-                world.change(
-                    leader,
-                    &[
-                        (MemberAction::AddVoter, learner),
-                        (MemberAction::Remove, store),
-                    ],
-                );
+            self.operator.act(&self.world);
+            self.trouble(mover.unwrap_or(self.world.any_id()));
+            if !self.scene.options.may_shard {
+                self.invoke_some();
             }
         }
     }
-}
 
-/// A client that stays connected to any one node, and has one operation open at a time.
-#[derive(Clone, Copy, Default)]
-struct Session {
-    /// `None` if the connection has broken.
-    store: Option<u64>,
-    operation: Option<u64>,
-    /// The register of the current operation.
-    key: u8,
-    /// The operation that watches this register, which the session is about to change.
-    watch: Option<u64>,
-}
+    fn finish(self) -> Summary {
+        let (world, has_resets) = (self.world, !spares_majority(&self.scene.options));
+        for store in world.stores() {
+            // A priority could keep the Root's leadership moving.
+            world.prefer(store, 0);
+        }
+        world.rest();
+        // A removal may still be on its way.
+        world.run_ms(500);
+        let versions = world
+            .stores()
+            .into_iter()
+            .map(|it| world.with_node(it, |node| node.executes));
+        if world.scene.options.may_shard && versions.min() == Some(level::NEWEST) {
+            world.wait_for("the newest level in all Regions", || {
+                levels(&world.scene) == [level::NEWEST].into()
+            });
+        }
+        let summary = world.finish();
+        assert!(
+            has_resets || summary.resets == 0,
+            "a Reset, although a majority had its keys"
+        );
+        summary
+    }
 
-impl Session {
-    /// Starts the next operation if the last one is answered.
-    fn go_on(&mut self, world: &mut World) {
-        let mut answered = None;
-        if let Some(id) = self.operation {
-            if world.is_waiting(id) {
-                return;
-            }
-            self.operation = None;
-            answered = world.outcome(id);
-            match answered {
-                None | Some(Outcome::Refused) => self.give_up(world),
-                Some(Outcome::Watched(_)) => self.watch = Some(id),
-                _ => {}
-            }
+    /// Lets some time pass, but stops at a chosen entry of a move. Returns the leader of a move's source or target, if there is one.
+    fn run_to_any_step(&self) -> Option<u64> {
+        let (scene, world) = (&self.scene, &self.world);
+        let step = MoveStep::ALL[scene.any(0..MoveStep::ALL.len() as u64) as usize];
+        let end_ns = world.in_ms(scene.any(1..if scene.options.may_shard { 140 } else { 70 }));
+        scene.record.borrow_mut().steps.clear();
+        while scene.tasks.step_until(end_ns) && !scene.record.borrow().steps.contains(&step) {}
+        let root = scene.store(StoreId(world.any_id()))?.root();
+        let plan = root.map().moves.first()?;
+        world.leader_of([plan.source, plan.target][scene.any(0..2) as usize])
+    }
+
+    /// Lets some time pass, but stops at a chosen entry of a cross-Region transaction.
+    fn run_to_commit_step(&self) {
+        let (scene, end_ns) = (&self.scene, self.world.in_ms(300));
+        let step = CommitStep::ALL[scene.any(0..CommitStep::ALL.len() as u64) as usize];
+        scene.record.borrow_mut().commit_steps.clear();
+        while scene.tasks.step_until(end_ns) && !scene.record.borrow().commit_steps.contains(&step)
+        {
         }
-        let stores = world.stores();
-        let any = stores[world.rng.random_range(0..stores.len())];
-        let store = *self.store.get_or_insert(any);
-        if !world.is_up(store) {
-            return self.give_up(world);
+    }
+
+    /// Injects at most one new fault, or repairs one. Moves need more repairs to get on.
+    fn trouble(&self, store: u64) {
+        let (world, scene, options) = (&self.world, &self.scene, &self.scene.options);
+        let (other, running) = (world.any_id(), scene.store(StoreId(store)));
+        if options.memory_only && scene.any(0..6) == 0 {
+            return self.trouble_memory(store);
         }
-        let action = match (self.watch, answered) {
-            (Some(_), Some(Outcome::Watched(_))) => Client::Read,
-            (Some(watch), Some(Outcome::Value(seen))) => {
-                self.watch = None;
-                let new = FIRST_OF_SESSIONS + 1_000 * world.asked();
-                Client::Swap { watch, seen, new }
+        match scene.any(0..if options.may_shard { 110 } else { 70 }) {
+            0..4 if self.may_fail(store) => world.fail(store),
+            4..6 => self.fail_briefly(store),
+            6 if options.may_shard || (options.seed.is_multiple_of(3) && !options.memory_only) => {
+                world.black_out();
+                self.start_all();
             }
-            (None, Some(Outcome::Value(seen))) if world.rng.random() => {
-                let new = FIRST_OF_SESSIONS + 1_000 * world.asked();
-                Client::CompareAndSet { seen, new }
+            6 => world
+                .stores()
+                .into_iter()
+                .for_each(|it| self.fail_briefly(it)),
+            7..9 if world.may_lose_power(store) && self.may_fail(store) => {
+                world.cut_power_at(store, scene.any(1..12))
             }
-            _ => self.choose(world),
+            9..11 => world.isolate(store),
+            11..14 if store != other => world.cut(store, other),
+            14..17 => world.pause(store, scene.any(10..1_200)),
+            17..19 if !options.has_right_clocks => {
+                world.jump_clock(store, scene.any(0..7_200_000) as i64 - 3_600_000)
+            }
+            // A firewall refuses a connection although the process runs.
+            19..21 if store != other => world.refuse(store, other),
+            21 => world.prefer(store, scene.any(0..3) as i64),
+            22 if options.longest_write_ms > 2 => world.hang_disk(store, scene.any(10..2_500)),
+            23..26 if options.pauses_stop_clocks => self.pause_beyond_election(),
+            26..28 if options.loses_disk => self.lose_disk(store),
+            28..30 | 70..80 if let Some(running) = running => {
+                let regions = running.regions();
+                let region = regions[scene.any(0..regions.len() as u64) as usize];
+                running.with_router(region, |router| router.transfer_leader(StoreId(other)));
+            }
+            30..37 | 80..92 => world.heal(),
+            37..43 | 92.. => self.start_all(),
+            _ => {}
+        }
+    }
+
+    /// Injects one of the faults that matter only with `memory-only`.
+    fn trouble_memory(&self, store: u64) {
+        let (world, scene) = (&self.world, &self.scene);
+        match (scene.any(0..18), scene.store(StoreId(store))) {
+            (0..4, Some(running)) if !spares_majority(&scene.options) => {
+                self.kill_majority(&running)
+            }
+            (0..5, _) => self.fail_briefly(store),
+            (5..7, _) if self.may_fail(store) => world.stop(store),
+            (7, _) => world.set_memory_only(store, scene.any(0..4) > 0),
+            (8, _) => world.stall_apply(store, scene.any(10..2_000)),
+            (9..12, Some(running)) if scene.options.may_shard => {
+                drop(running.spawn(Store::load_library))
+            }
+            (9..12, _) => self.change_definitions(),
+            (12..15, _) if !scene.options.may_shard => {
+                // The timers of the mode need seconds.
+                scene.has_load.set(false);
+                world.run_ms(scene.any(500..7_000));
+                world.start_load();
+            }
+            _ => self.start_all(),
+        }
+    }
+
+    /// Kills most or all replicas of the Root, the coordinator, or one end of a move.
+    fn kill_majority(&self, store: &Store) {
+        let (world, scene, root) = (&self.world, &self.scene, store.root());
+        if scene.options.may_shard && scene.any(0..2) == 0 {
+            self.run_to_commit_step();
+        }
+        let ends = root
+            .map()
+            .moves
+            .iter()
+            .flat_map(|it| [it.source, it.target]);
+        let regions = Vec::from_iter(ends.chain([
+            root.owners().of(COORDINATOR_SLOT).region,
+            FIRST_REGION.get(),
+        ]));
+        let region = regions[scene.any(0..regions.len() as u64) as usize];
+        // With a survivor, a Reset takes seconds.
+        let count = world.stores_with(region).len();
+        world.kill_replicas(
+            region,
+            if scene.any(0..4) == 0 {
+                count / 2 + 1
+            } else {
+                count
+            },
+        );
+        self.start_all();
+    }
+
+    /// Witnesses execute these commands too, and a Reset must leave all replicas with the same result.
+    fn change_definitions(&self) {
+        let (world, number) = (&self.world, self.scene.any(0..3));
+        let (Some(leader), name) = (world.leader(), format!("l{number}")) else {
+            return;
         };
-        self.operation = Some(world.ask(store, self.key, action));
+        match self.scene.any(0..6) {
+            0 => world.define(leader, &["FUNCTION", "DELETE", &name]),
+            1 => world.define(leader, &["FT.DROPINDEX", &name]),
+            2..4 => world.define(leader, &["FT.CREATE", &name, "SCHEMA", "1", "TAG"]),
+            _ => world.load_library(leader, number),
+        }
     }
 
-    fn choose(&mut self, world: &mut World) -> Client {
-        self.key = world.rng.random_range(0..KEYS);
-        match world.rng.random_range(0..14) {
-            0..2 => Client::Read,
-            2..5 => Client::Increment,
-            5..7 => Client::Write(FIRST_OF_SESSIONS + 1_000 * world.asked()),
-            7..12 => Client::Watch,
-            _ => {
-                let (from, transfer) = any_transfer(world);
-                self.key = from;
-                transfer
+    /// Sometimes copies a disk, goes back to such a copy, or runs a second cluster.
+    fn accident(&mut self) {
+        match self.scene.any(0..60) {
+            0..2 if let store = self.world.any_id()
+                && self.may_fail(store) =>
+            {
+                self.images.insert(store, self.world.copy_disk(store));
+                self.start_all();
             }
+            2 => self.world.roll_back_follower(&mut self.images),
+            3..5 if !spares_majority(&self.scene.options) => self.world.run_second_cluster(),
+            _ => {}
         }
     }
 
-    /// Handles a broken connection.
-    fn give_up(&mut self, world: &mut World) {
-        self.store = None;
-        if let Some(watch) = self.watch.take() {
-            world.unwatch(watch);
+    /// Pauses a leader while clients write elsewhere. Its own clients' reads are the first messages that it sees when it wakes.
+    fn pause_beyond_election(&self) {
+        const STEP_MS: u64 = 250;
+        let (world, steps) = (&self.world, self.scene.any(2..8));
+        let Some(leader) = world.leader_of(world.region_of(self.any_register())) else {
+            return;
+        };
+        world.pause(leader, steps * STEP_MS + 1);
+        world.run_ms(steps * STEP_MS);
+        for key in (self.scene.first_register.get()..).take(REGISTERS.into()) {
+            match self.scene.options.may_shard {
+                true if world.is_up(leader) => world.ask(leader, key, Client::Read),
+                true => return,
+                false => world.invoke(leader, key, Client::Read),
+            };
+        }
+    }
+
+    /// Wipes a node's disk, but only once in a run, and only after all nodes have been admitted.
+    fn lose_disk(&self, store: u64) {
+        let is_whole = |it: &u64| {
+            self.world.is_admitted(*it) && !self.world.with_node(*it, |node| node.is_lost)
+        };
+        if self.world.stores().iter().all(is_whole) {
+            self.world.wipe(store);
+        }
+    }
+
+    /// Whether this node may end now without a save.
+    fn may_fail(&self, store: u64) -> bool {
+        let (world, stores) = (&self.world, self.world.stores());
+        let is_safe = |it: &&u64| {
+            **it != store && world.has_keys(**it) && !self.scene.may_lack_tail(StoreId(**it))
+        };
+        !spares_majority(&self.scene.options)
+            || stores.iter().filter(is_safe).count() > stores.len() / 2
+    }
+
+    /// A node fails, if it runs, and starts again.
+    fn fail_briefly(&self, store: u64) {
+        if self.world.is_up(store) && self.may_fail(store) {
+            self.world.fail(store);
+            self.world.install(store, level::NEWEST);
+            self.world.restart(store);
+        }
+    }
+
+    fn start_all(&self) {
+        let down = self
+            .world
+            .stores()
+            .into_iter()
+            .filter(|it| !self.world.is_up(*it));
+        down.for_each(|it| self.world.install(it, level::NEWEST));
+        self.world.restart_all();
+    }
+
+    fn any_register(&self) -> u8 {
+        self.scene.first_register.get() + self.scene.any(0..REGISTERS.into()) as u8
+    }
+
+    /// Starts a few operations that no node routes: most at the leader, some at any node.
+    fn invoke_some(&self) {
+        let (world, scene) = (&self.world, &self.scene);
+        for nth in 0..scene.any(0..3) {
+            let store = world
+                .leader()
+                .filter(|_| scene.any(0..4) > 0)
+                .unwrap_or(world.any_id());
+            let (key, value) = (self.any_register(), 1_000 * world.asked() + 500);
+            let (key, action) = match scene.any(0..12) {
+                0..4 => (key, Client::Read),
+                4..6 => (key, Client::Increment),
+                6 => {
+                    let [from, to] = [(); 2].map(|()| scene.any(0..ACCOUNTS.into()) as u8);
+                    let (amount, by_script) = (scene.any(1..100) as u8, scene.any(0..2) == 0);
+                    (
+                        from,
+                        Client::Transfer {
+                            to,
+                            amount,
+                            by_script,
+                        },
+                    )
+                }
+                7 => (key, Client::Audit),
+                _ if nth == 1 => (key, Client::WriteAsNewest(value)),
+                _ => (key, Client::Write(value)),
+            };
+            world.invoke(store, key, action);
         }
     }
 }
 
-/// Returns a random transfer, with the account that pays.
-fn any_transfer(world: &mut World) -> (u8, Client) {
-    let from = world.rng.random_range(0..ACCOUNTS);
-    let to = (from + world.rng.random_range(1..ACCOUNTS)) % ACCOUNTS;
-    let amount = world.rng.random_range(1..100);
-    let by_script = world.rng.random();
-    let transfer = Client::Transfer {
-        to,
-        amount,
-        by_script,
-    };
-    (from, transfer)
+/// Whether a majority always keeps its keys, so that the cluster must never go on empty.
+fn spares_majority(options: &Options) -> bool {
+    options.memory_only && !options.may_shard && options.seed % 7 < 2
 }
 
-/// Starts a few operations: most at the leader, some at any node.
-fn load(world: &mut World, round: u32) {
-    for nth in 0..world.rng.random_range(0..4u64) {
-        let stores = world.stores();
-        let any = stores[world.rng.random_range(0..stores.len())];
-        let store = match world.rng.random_ratio(3, 4) {
-            true => world.leader().unwrap_or(any),
-            false => any,
-        };
-        let key = world.rng.random_range(0..KEYS);
-        let (key, action) = match world.rng.random_range(0..12) {
-            0..4 => (key, Client::Read),
-            4..7 => (key, Client::Increment),
-            7 => any_transfer(world),
-            8 => (key, Client::Audit),
-            _ if nth == 1 => (key, Client::WriteAsNewest(u64::from(round) * 1_000 + 101)),
-            _ => (key, Client::Write(u64::from(round) * 1_000 + 100 + nth)),
-        };
-        world.invoke(store, key, action);
-    }
+/// The levels that are in force on the replicas that run.
+fn levels(scene: &Scene) -> BTreeSet<level::Level> {
+    let of_store =
+        |it: Rc<Store>| Vec::from_iter(it.replicas.borrow().values().map(|it| it.machine.level()));
+    scene.running().into_iter().flat_map(of_store).collect()
 }

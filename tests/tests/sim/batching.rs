@@ -5,7 +5,7 @@ use tests::sim::{Client, Options, Outcome, World};
 
 /// A cluster, with its leader, its faster follower and its slower one. Messages to the last are held.
 fn with_slow_follower(durability: Durability, has_reader: bool) -> (World, [u64; 3]) {
-    let mut world = World::new(Options {
+    let world = World::new(Options {
         durability,
         ..Options::new(1)
     });
@@ -27,7 +27,7 @@ fn with_slow_follower(durability: Durability, has_reader: bool) -> (World, [u64;
 }
 
 /// Proposes two entries in the same moment. Returns the second write, and how many entries were not sent to `slow`.
-fn write_twice(world: &mut World, leader: u64, slow: u64) -> (u64, u64) {
+fn write_twice(world: &World, leader: u64, slow: u64) -> (u64, u64) {
     world.invoke(leader, 1, Client::Write(1));
     let second = world.invoke(leader, 1, Client::Write(2));
     while world.release_one() {}
@@ -42,8 +42,8 @@ fn entries_wait_only_for_a_follower_without_syncs_and_readers() {
         (Durability::Buffered, true, 0),
         (Durability::Synced, false, 0),
     ] {
-        let (mut world, [leader, _, slow]) = with_slow_follower(durability, has_reader);
-        let found = write_twice(&mut world, leader, slow).1;
+        let (world, [leader, _, slow]) = with_slow_follower(durability, has_reader);
+        let found = write_twice(&world, leader, slow).1;
         assert_eq!(found, unsent, "{durability:?}, {has_reader}");
         world.converge();
     }
@@ -51,16 +51,16 @@ fn entries_wait_only_for_a_follower_without_syncs_and_readers() {
 
 #[test]
 fn a_batch_commits_its_entries_when_the_faster_follower_is_lost() {
-    let (mut world, [leader, fast, slow]) = with_slow_follower(Durability::Buffered, false);
+    let (world, [leader, fast, slow]) = with_slow_follower(Durability::Buffered, false);
     world.kill(fast);
-    let (second, unsent) = write_twice(&mut world, leader, slow);
+    let (second, unsent) = write_twice(&world, leader, slow);
     assert_eq!(unsent, 1);
     world.heal();
     world.run_ms(40);
     assert_eq!(world.outcome(second), Some(Outcome::Written));
     world.hold(leader, slow);
     assert_eq!(
-        write_twice(&mut world, leader, slow).1,
+        write_twice(&world, leader, slow).1,
         0,
         "it is the fastest now"
     );

@@ -1,14 +1,14 @@
 //! Initial members that start late, or come back without their data.
 
 use storage::proto::command::MemberAction::{AddLearner, Remove};
-use tests::sim::{Options, Sabotage, World, swarm};
+use tests::sim::{Options, Topology, World, swarm};
 
 /// Long enough for many elections.
 const LONG_MS: u64 = 20_000;
 
 /// A world in which everybody takes part: the leader, and the others.
 fn bootstrapped(seed: u64) -> (World, u64, [u64; 2]) {
-    let mut world = World::new(Options::new(seed));
+    let world = World::new(Options::new(seed));
     world.run_until(10_000, "all take part", |world| {
         (1..=3).all(|store| world.is_admitted(store))
     });
@@ -19,7 +19,7 @@ fn bootstrapped(seed: u64) -> (World, u64, [u64; 2]) {
 
 /// A world whose third node never started, and whose first node has the order to bootstrap without it.
 fn without_the_third(seed: u64) -> World {
-    let mut world = World::new(Options::new(seed));
+    let world = World::new(Options::new(seed));
     world.wipe(3);
     world.init(1);
     world
@@ -28,7 +28,7 @@ fn without_the_third(seed: u64) -> World {
 #[test]
 fn a_majority_without_its_disks_bootstraps_no_second_cluster_unasked() {
     for seed in 0..10 {
-        let (mut world, leader, [other, survivor]) = bootstrapped(seed);
+        let (world, leader, [other, survivor]) = bootstrapped(seed);
         world.write(leader, 1, 7);
         world.crash(survivor);
         for store in [leader, other] {
@@ -46,7 +46,7 @@ fn a_majority_without_its_disks_bootstraps_no_second_cluster_unasked() {
 #[test]
 fn a_voter_without_its_disk_elects_nobody_who_lacks_what_it_had_acknowledged() {
     for seed in 0..20 {
-        let (mut world, leader, [acknowledges, behind]) = bootstrapped(seed);
+        let (world, leader, [acknowledges, behind]) = bootstrapped(seed);
         world.isolate(behind);
         world.write(leader, 1, 7);
         world.crash(leader);
@@ -78,7 +78,7 @@ fn a_voter_without_its_disk_elects_nobody_who_lacks_what_it_had_acknowledged() {
 #[test]
 fn a_voter_without_its_disk_stops_and_the_others_continue() {
     for seed in 0..20 {
-        let (mut world, leader, [lost, _]) = bootstrapped(seed);
+        let (world, leader, [lost, _]) = bootstrapped(seed);
         world.write(leader, 1, 7);
         let term = world.term(leader);
         world.wipe(lost);
@@ -96,7 +96,7 @@ fn a_voter_without_its_disk_stops_and_the_others_continue() {
 #[test]
 fn two_of_three_bootstrap_a_cluster_and_the_third_is_let_in() {
     for seed in 0..20 {
-        let mut world = without_the_third(seed);
+        let world = without_the_third(seed);
         let leader = world.elect();
         world.write(leader, 1, 7);
         world.run_ms(1_000);
@@ -114,7 +114,7 @@ fn two_of_three_bootstrap_a_cluster_and_the_third_is_let_in() {
 #[test]
 fn one_node_alone_does_not_bootstrap_the_cluster() {
     for seed in 0..10 {
-        let mut world = without_the_third(seed);
+        let world = without_the_third(seed);
         world.crash(2);
         world.run_ms(LONG_MS);
         assert_eq!((world.leader(), world.is_admitted(1)), (None, false));
@@ -127,7 +127,7 @@ fn one_node_alone_does_not_bootstrap_the_cluster() {
 #[test]
 fn a_late_initial_member_does_not_bootstrap_a_second_cluster_with_one_that_has_lost_its_disk() {
     for seed in 0..20 {
-        let mut world = without_the_third(seed);
+        let world = without_the_third(seed);
         let leader = world.elect();
         let other = leader % 2 + 1;
         world.write(leader, 1, 7);
@@ -151,7 +151,7 @@ fn a_late_initial_member_does_not_bootstrap_a_second_cluster_with_one_that_has_l
 #[test]
 fn a_survivor_and_a_second_cluster_with_the_same_members_take_nothing_from_each_other() {
     for seed in 0..20 {
-        let (mut world, leader, [other, survivor]) = bootstrapped(seed);
+        let (world, leader, [other, survivor]) = bootstrapped(seed);
         for _ in 0..=seed % 2 * 50 {
             world.write(leader, 1, 7);
         }
@@ -183,7 +183,7 @@ fn a_survivor_and_a_second_cluster_with_the_same_members_take_nothing_from_each_
 #[test]
 fn a_new_cluster_has_an_identity_with_a_held_upgrade_or_a_member_that_never_started() {
     for seed in 0..20 {
-        let mut world = match seed % 2 {
+        let world = match seed % 2 {
             0 => without_the_third(seed),
             _ => World::new(Options::new(seed)),
         };
@@ -203,7 +203,7 @@ fn a_new_cluster_has_an_identity_with_a_held_upgrade_or_a_member_that_never_star
 #[test]
 fn a_voter_whose_disk_was_rolled_back_never_elects_a_node_that_lacks_its_writes() {
     for seed in 0..10 {
-        let (mut world, leader, [rolled_back, behind]) = bootstrapped(seed);
+        let (world, leader, [rolled_back, behind]) = bootstrapped(seed);
         world.converge();
         let image = world.copy_disk(rolled_back);
         world.restart(rolled_back);
@@ -231,7 +231,13 @@ fn a_voter_whose_disk_was_rolled_back_never_elects_a_node_that_lacks_its_writes(
 #[test]
 fn random_rollbacks_and_second_clusters_lose_nothing() {
     for seed in 0..24 {
-        let summary = swarm::run_accidents(seed, Sabotage::None);
+        let summary = swarm::run(
+            Topology::Plain,
+            Options {
+                has_accidents: true,
+                ..Options::new(seed)
+            },
+        );
         assert!(summary.acknowledged > 0, "seed {seed}: {summary:?}");
     }
 }

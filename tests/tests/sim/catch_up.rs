@@ -19,7 +19,7 @@ struct Joining {
 
 impl Joining {
     fn begin(seed: u64, snapshot_ms: u64) -> Self {
-        let mut world = World::new(Options {
+        let world = World::new(Options {
             log_retention_bytes: RETENTION_BYTES,
             ..Options::new(seed)
         });
@@ -163,10 +163,7 @@ fn the_next_leader_sends_its_own_snapshot_when_the_sender_has_died() {
 #[test]
 fn a_former_leader_stops_its_snapshot_when_the_next_one_sends_its_own() {
     let Joining {
-        mut world,
-        sender,
-        new,
-        ..
+        world, sender, new, ..
     } = Joining::begin(3, 600_000);
     let next = sender % 3 + 1;
     world.cut(sender, new);
@@ -180,10 +177,7 @@ fn a_former_leader_stops_its_snapshot_when_the_next_one_sends_its_own() {
 #[test]
 fn a_late_snapshot_does_not_replace_the_file_of_an_accepted_one() {
     let Joining {
-        mut world,
-        sender,
-        new,
-        ..
+        world, sender, new, ..
     } = Joining::begin(9, 600_000);
     let term = world.term(sender);
     world.write(sender, 4, 1);
@@ -203,10 +197,7 @@ fn a_late_snapshot_does_not_replace_the_file_of_an_accepted_one() {
 #[test]
 fn the_snapshot_of_a_removed_store_is_stopped() {
     let Joining {
-        mut world,
-        sender,
-        new,
-        ..
+        world, sender, new, ..
     } = Joining::begin(4, 600_000);
     world.change(sender, &[(Remove, new)]);
     world.run_until(500, "nobody sends", |it| it.snapshot_senders().is_empty());
@@ -233,7 +224,7 @@ fn a_store_that_dies_slows_nobody_and_loses_its_log() {
 
 #[test]
 fn a_silent_store_is_given_up_without_any_writes() {
-    let Joining { mut world, new, .. } = Joining::begin(6, 600_000);
+    let Joining { world, new, .. } = Joining::begin(6, 600_000);
     world.run_ms(1_000);
     world.isolate(new);
     world.run_until(62_000, "nobody sends", |it| {
@@ -243,7 +234,7 @@ fn a_silent_store_is_given_up_without_any_writes() {
 
 #[test]
 fn a_follower_takes_the_log_no_faster_than_it_executes_it() {
-    let mut world = World::new(Options {
+    let world = World::new(Options {
         log_retention_bytes: 16 << 20,
         ..Options::new(1)
     });

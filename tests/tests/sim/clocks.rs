@@ -11,7 +11,7 @@ const CLOSE_MS: i64 = 200;
 
 /// A world whose nodes' clocks are wrong by `wrong_by_ms`.
 fn world(wrong_by_ms: &[i64]) -> World {
-    let mut world = World::new(Options {
+    let world = World::new(Options {
         stores: wrong_by_ms.len() as u64,
         ..Options::new(7)
     });
@@ -22,7 +22,7 @@ fn world(wrong_by_ms: &[i64]) -> World {
 }
 
 /// Lets each node lead in turn and write. Returns how far each entry's time was ahead of the true time.
-fn ahead_under_each(world: &mut World) -> Vec<i64> {
+fn ahead_under_each(world: &World) -> Vec<i64> {
     let stores = world.stores();
     let under = |next: u64| {
         let leader = world.elect();
@@ -51,11 +51,11 @@ fn one_wrong_clock_of_three_changes_nothing_whoever_leads() {
         for store in 0..3 {
             let mut wrong = [0; 3];
             wrong[store] = wrong_by_ms;
-            let mut world = world(&wrong);
-            assert_close(&ahead_under_each(&mut world), 0);
+            let world = world(&wrong);
+            assert_close(&ahead_under_each(&world), 0);
             // Long enough for a jump to be followed.
             world.run_ms(15_000);
-            assert_close(&ahead_under_each(&mut world), 0);
+            assert_close(&ahead_under_each(&world), 0);
             world.converge();
         }
     }
@@ -63,27 +63,27 @@ fn one_wrong_clock_of_three_changes_nothing_whoever_leads() {
 
 #[test]
 fn corrected_clocks_of_a_majority_are_followed() {
-    let mut world = world(&[-HOUR; 3]);
-    assert_close(&ahead_under_each(&mut world), -HOUR);
+    let world = world(&[-HOUR; 3]);
+    assert_close(&ahead_under_each(&world), -HOUR);
     for store in 1..=3 {
         world.set_clock(store, 0);
     }
     world.run_ms(1_000);
-    assert_close(&ahead_under_each(&mut world), -HOUR);
+    assert_close(&ahead_under_each(&world), -HOUR);
     world.run_ms(20_000);
-    assert_close(&ahead_under_each(&mut world), 0);
+    assert_close(&ahead_under_each(&world), 0);
 }
 
 #[test]
 fn of_two_voters_the_earlier_clock_counts_whoever_leads() {
     for wrong_by_ms in [[0, HOUR], [HOUR, 0]] {
-        assert_close(&ahead_under_each(&mut world(&wrong_by_ms)), 0);
+        assert_close(&ahead_under_each(&world(&wrong_by_ms)), 0);
     }
 }
 
 #[test]
 fn every_node_sees_which_clock_is_skewed() {
-    let mut world = world(&[0, 0, HOUR]);
+    let world = world(&[0, 0, HOUR]);
     world.elect();
     world.run_ms(5_000);
     for store in 1..=3 {
@@ -107,7 +107,7 @@ fn a_lock_lasts_its_time_while_threads_stall_and_leaders_change() {
     // Times are whole milliseconds, and so are the estimates of other clocks.
     const ROUNDING_MS: u64 = 2;
     for (seed, stores) in (0..12).zip([1, 3, 5].into_iter().cycle()) {
-        let mut world = World::new(Options {
+        let world = World::new(Options {
             stores,
             ..Options::new(seed)
         });

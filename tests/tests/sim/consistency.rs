@@ -7,7 +7,7 @@ use tests::sim::{Options, World};
 const LONG_MS: u64 = 20_000;
 
 fn world() -> (World, u64, u64) {
-    let mut world = World::new(Options::new(1));
+    let world = World::new(Options::new(1));
     let leader = world.elect();
     for key in 0..8 {
         world.write(leader, key, 1);
@@ -17,7 +17,7 @@ fn world() -> (World, u64, u64) {
 
 #[test]
 fn a_follower_that_has_lost_a_command_is_stopped() {
-    let (mut world, leader, wrong) = world();
+    let (world, leader, wrong) = world();
     world.forget(wrong);
     world.write(leader, 3, 2);
     world.run_until(LONG_MS, "the wrong one stops", |world| !world.is_up(wrong));
@@ -31,7 +31,7 @@ fn a_follower_that_has_lost_a_command_is_stopped() {
 
 #[test]
 fn a_leader_whose_data_is_wrong_stops_itself() {
-    let (mut world, leader, wrong) = world();
+    let (world, leader, wrong) = world();
     world.forget(wrong);
     world.write(leader, 3, 2);
     world.transfer(leader, wrong);
@@ -44,7 +44,7 @@ fn a_leader_whose_data_is_wrong_stops_itself() {
 
 #[test]
 fn matching_replicas_keep_running_and_are_checked_only_after_changes() {
-    let (mut world, leader, _) = world();
+    let (world, leader, _) = world();
     world.run_ms(LONG_MS);
     let settled = world.applied(leader);
     world.run_ms(LONG_MS);
@@ -60,7 +60,7 @@ fn matching_replicas_keep_running_and_are_checked_only_after_changes() {
 
 #[test]
 fn a_replica_that_was_away_finds_out_by_itself() {
-    let (mut world, leader, wrong) = world();
+    let (world, leader, wrong) = world();
     world.forget(wrong);
     world.write(leader, 3, 2);
     world.run_until(LONG_MS, "it has forgotten", |world| {
@@ -77,7 +77,7 @@ fn a_replica_that_was_away_finds_out_by_itself() {
 
 #[test]
 fn a_learner_that_has_lost_a_command_is_stopped() {
-    let (mut world, leader, _) = world();
+    let (world, leader, _) = world();
     // With a quicker snapshot it could be promoted before it loses anything.
     world.time_snapshots(300);
     let learner = world.spawn();

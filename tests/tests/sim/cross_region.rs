@@ -3,8 +3,7 @@
 
 use storage::engine::Durability;
 use storage::proto::shard::shard_command::Action;
-use tests::sim::sharded::{CommitStep, MoveStep, ShardedWorld};
-use tests::sim::{Options, Sabotage};
+use tests::sim::{CommitStep, MoveStep, Options, Sabotage, World};
 
 use super::sabotage::assert_noticed_in;
 
@@ -15,8 +14,8 @@ const NOT_SERIALIZABLE: &str = "not serializable";
 const NOT_WHOLE: &str = "a transaction is not whole";
 
 /// Three nodes and three Regions, whose clients are busy.
-fn world(seed: u64, durability: Durability, sabotage: Sabotage) -> ShardedWorld {
-    let world = ShardedWorld::new(Options {
+fn world(seed: u64, durability: Durability, sabotage: Sabotage) -> World {
+    let world = World::with_keys(Options {
         durability,
         sabotage,
         ..Options::new(seed)
@@ -30,7 +29,7 @@ fn world(seed: u64, durability: Durability, sabotage: Sabotage) -> ShardedWorld 
 }
 
 /// `fault` strikes right after `step`, once for each Region.
-fn strike(world: ShardedWorld, step: CommitStep, fault: impl Fn(&ShardedWorld, u64)) {
+fn strike(world: World, step: CommitStep, fault: impl Fn(&World, u64)) {
     for region in 1..=REGIONS {
         world.start_load();
         world.run_ms(100);
@@ -44,12 +43,12 @@ fn strike(world: ShardedWorld, step: CommitStep, fault: impl Fn(&ShardedWorld, u
     assert!(summary.transactions > 10, "behind {step:?}: {summary:?}");
 }
 
-fn crash_leader(world: &ShardedWorld, region: u64) {
-    world.crash(world.leader(region).expect("a leader"));
+fn crash_leader(world: &World, region: u64) {
+    world.crash(world.leader_of(region).expect("a leader"));
 }
 
 /// The participants keep all that they have executed.
-fn black_out(world: &ShardedWorld, region: u64) {
+fn black_out(world: &World, region: u64) {
     world.begin_checkpoint(region);
     world.black_out();
     world.restart_all();
@@ -106,7 +105,7 @@ fn move_with_a_change_set(seed: u64, sabotage: Sabotage) {
     let world = world(seed, Durability::Synced, sabotage);
     world.run_ms(100);
     world.run_until_next(CommitStep::Commit);
-    let sender = world.leader(1).expect("a leader");
+    let sender = world.leader_of(1).expect("a leader");
     crash_leader(&world, 3);
     world.pin(0..=10, 2);
     world.run_until_executed(MoveStep::Commit);

@@ -2,7 +2,7 @@
 
 use keyspace::dataset::EvictionPolicy::{AllKeysRandom, VolatileLru, VolatileTtl};
 use keyspace::dataset::Resource;
-use tests::sim::sharded::{Summary, swarm};
+use tests::sim::{Summary, swarm};
 
 use super::sabotage::assert_noticed_in;
 

@@ -9,7 +9,7 @@ const MOST_QUEUED_BYTES: u64 = 9 * MB + MB / 4;
 
 /// Three nodes at this round trip, whose leader has measured it. Returns the leader and its followers.
 fn zones(round_trip_ms: u64, memory_only: bool) -> (World, [u64; 3]) {
-    let mut world = World::new(Options {
+    let world = World::new(Options {
         log_retention_bytes: 256 * MB,
         memory_only,
         ..Options::new(round_trip_ms)
@@ -23,7 +23,7 @@ fn zones(round_trip_ms: u64, memory_only: bool) -> (World, [u64; 3]) {
 
 /// Starts one write of `bytes` every `interval_ms`. Returns for how long each has waited, in milliseconds.
 fn write_steadily(
-    world: &mut World,
+    world: &World,
     leader: u64,
     count: u64,
     bytes: u64,
@@ -60,11 +60,11 @@ fn longest(waits_ms: &[u64]) -> u64 {
 
 #[test]
 fn steady_writes_take_little_more_than_one_round_trip() {
-    let (mut world, [leader, followers @ ..]) = zones(50, false);
+    let (world, [leader, followers @ ..]) = zones(50, false);
     for follower in followers {
         world.limit_bandwidth(leader, follower, 100 * MB);
     }
-    let waits_ms = write_steadily(&mut world, leader, 1_000, 100, 1);
+    let waits_ms = write_steadily(&world, leader, 1_000, 100, 1);
     let mean_ms = waits_ms.iter().sum::<u64>() / 1_000;
     assert!(
         mean_ms <= 60 && longest(&waits_ms) <= 70,
@@ -76,12 +76,12 @@ fn steady_writes_take_little_more_than_one_round_trip() {
 #[test]
 fn writes_use_the_bandwidth_at_any_round_trip() {
     for (round_trip_ms, memory_only) in [(1, false), (50, false), (50, true)] {
-        let (mut world, [leader, followers @ ..]) = zones(round_trip_ms, memory_only);
+        let (world, [leader, followers @ ..]) = zones(round_trip_ms, memory_only);
         for follower in followers {
             world.limit_bandwidth(leader, follower, 100 * MB);
         }
         // 80 % of the bandwidth.
-        let waits_ms = write_steadily(&mut world, leader, 300, 80 << 10, 1);
+        let waits_ms = write_steadily(&world, leader, 300, 80 << 10, 1);
         assert!(
             longest(&waits_ms) <= round_trip_ms + 40,
             "{} ms at {round_trip_ms}",
@@ -99,11 +99,11 @@ fn writes_use_the_bandwidth_at_any_round_trip() {
 #[test]
 fn a_follower_behind_a_slow_link_gets_each_entry_once_and_delays_no_write() {
     for round_trip_ms in [1, 50] {
-        let (mut world, [leader, fast, slow]) = zones(round_trip_ms, false);
+        let (world, [leader, fast, slow]) = zones(round_trip_ms, false);
         let term = world.term(leader);
         world.limit_bandwidth(leader, fast, 100 * MB);
         world.limit_bandwidth(leader, slow, 5 * MB);
-        let waits_ms = write_steadily(&mut world, leader, 300, 100 << 10, 2);
+        let waits_ms = write_steadily(&world, leader, 300, 100 << 10, 2);
         assert!(
             longest(&waits_ms) <= round_trip_ms + 15,
             "{} ms",
@@ -125,12 +125,12 @@ fn a_follower_behind_a_slow_link_gets_each_entry_once_and_delays_no_write() {
 #[test]
 fn an_entry_that_fills_the_links_for_seconds_causes_no_election() {
     for (round_trip_ms, bytes) in [(1, 3 * MB), (50, 7 * MB), (50, 12 * MB)] {
-        let (mut world, [leader, followers @ ..]) = zones(round_trip_ms, false);
+        let (world, [leader, followers @ ..]) = zones(round_trip_ms, false);
         let term = world.term(leader);
         for follower in followers {
             world.limit_bandwidth(leader, follower, MB);
         }
-        write_steadily(&mut world, leader, 1, bytes, 1);
+        write_steadily(&world, leader, 1, bytes, 1);
         assert_eq!(world.term(leader), term);
         assert!(world.traffic(leader, followers[0]).sent_bytes < bytes + MB / 4);
     }
@@ -138,7 +138,7 @@ fn an_entry_that_fills_the_links_for_seconds_causes_no_election() {
 
 #[test]
 fn a_lost_append_is_sent_again_although_nothing_follows_it() {
-    let (mut world, [leader, follower, _]) = zones(1, false);
+    let (world, [leader, follower, _]) = zones(1, false);
     world.cut(leader, follower);
     world.write(leader, 1, 7);
     world.heal();

@@ -74,8 +74,8 @@ impl Script {
         Ok(format!("{} is {store}", words.word(0)?))
     }
 
-    fn world(&mut self) -> Result<&mut World, Box<dyn Error>> {
-        self.world.as_mut().ok_or_else(|| "begin with world".into())
+    fn world(&self) -> Result<&World, Box<dyn Error>> {
+        self.world.as_ref().ok_or_else(|| "begin with world".into())
     }
 
     fn status(&mut self) -> Answer {

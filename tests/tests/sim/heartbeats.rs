@@ -2,16 +2,15 @@
 
 use storage::engine::Durability;
 use storage::proto::shard::shard_command::Action;
-use tests::sim::Options;
-use tests::sim::sharded::{Cost, Layout, ShardedWorld};
+use tests::sim::{Cost, Layout, Options, World};
 
 use super::placement::five_stores_at_rest;
 
 const ROOT: u64 = 1;
 
 /// Nodes 1 to 9 vote in the Root.
-fn resting(stores: u64) -> ShardedWorld {
-    let world = ShardedWorld::laid_out(&Layout::plan(stores));
+fn resting(stores: u64) -> World {
+    let world = World::laid_out(&Layout::plan(stores));
     world.let_leaders_rest();
     world
 }
@@ -35,7 +34,7 @@ fn an_idle_leader_keeps_its_lease_with_fewer_heartbeats() {
     let world = resting(4);
     let at_rest = world.measure_idle(1).root_leader.messages;
     for _ in 0..1_000 {
-        assert!(world.has_lease(ROOT));
+        assert!(world.has_leader_lease(ROOT));
         world.run_ms(1);
     }
     assert!(world.order(Action::Pause(true)));
@@ -46,23 +45,26 @@ fn an_idle_leader_keeps_its_lease_with_fewer_heartbeats() {
 #[test]
 fn an_idle_leader_survives_a_stall_of_its_followers_at_any_moment() {
     let world = resting(4);
-    let (leader, term) = (world.leader(ROOT).expect("a leader"), world.term(ROOT));
+    let (leader, term) = (
+        world.leader_of(ROOT).expect("a leader"),
+        world.term_of(ROOT),
+    );
     let others: Vec<_> = (1..=4).filter(|it| *it != leader).collect();
     for phase_ms in (0..20).map(|step| 13 * step) {
         world.run_ms(phase_ms);
         world.freeze(&others, 200, || ());
         world.let_leaders_rest();
     }
-    assert_eq!(world.term(ROOT), term);
+    assert_eq!(world.term_of(ROOT), term);
 }
 
 #[test]
 fn a_leader_that_freezes_at_rest_is_replaced_within_a_second() {
     let world = resting(4);
-    let former = world.leader(ROOT).expect("a leader");
+    let former = world.leader_of(ROOT).expect("a leader");
     world.freeze(&[former], 1_100, || {
         world.run_ms(1_000);
-        assert_ne!(world.leader(ROOT), Some(former));
+        assert_ne!(world.leader_of(ROOT), Some(former));
     });
     world.finish();
 }
@@ -79,7 +81,7 @@ fn observers_learn_of_a_change_before_their_next_heartbeat() {
 fn an_observer_names_a_leader_only_while_there_is_one() {
     let world = resting(26);
     for _ in 0..100 {
-        assert_eq!(world.leader_at(26), world.leader(ROOT));
+        assert_eq!(world.leader_at(26), world.leader_of(ROOT));
         world.run_ms(20);
     }
     (1..=5).for_each(|voter| world.crash(voter));

@@ -9,7 +9,7 @@ const REACTION_MS: u64 = 6_000;
 
 /// Returns the leader and its followers.
 fn settled(options: Options, round_trip_ms: u64) -> (World, [u64; 3]) {
-    let mut world = World::new(options);
+    let world = World::new(options);
     world.set_latency(round_trip_ms / 2);
     world.elect();
     world.run_ms(3_000);
@@ -17,7 +17,7 @@ fn settled(options: Options, round_trip_ms: u64) -> (World, [u64; 3]) {
     (world, [leader, leader % 3 + 1, (leader + 1) % 3 + 1])
 }
 
-fn cut_both_ways(world: &mut World, one: u64, other: u64) {
+fn cut_both_ways(world: &World, one: u64, other: u64) {
     world.cut(one, other);
     world.cut(other, one);
 }
@@ -32,7 +32,7 @@ fn term(world: &World) -> u64 {
 }
 
 /// Asserts that a write reaches each of these nodes.
-fn assert_replicates(world: &mut World, stores: &[u64], value: u64) {
+fn assert_replicates(world: &World, stores: &[u64], value: u64) {
     let leader = world.elect();
     world.write(leader, 1, value);
     world.run_until(1_000, "the write is replicated", |world| {
@@ -49,14 +49,14 @@ fn leadership_moves_to_the_node_that_reaches_both_ends_of_a_cut_link() {
             memory_only,
             ..Options::new(round_trip_ms)
         };
-        let (mut world, [leader, cut_off, bridge]) = settled(options, round_trip_ms);
+        let (world, [leader, cut_off, bridge]) = settled(options, round_trip_ms);
         world.prefer(leader, 1);
         let before = term(&world);
-        cut_both_ways(&mut world, leader, cut_off);
+        cut_both_ways(&world, leader, cut_off);
         world.run_until(REACTION_MS, "the third node leads", |it| {
             it.leader() == Some(bridge)
         });
-        assert_replicates(&mut world, &[1, 2, 3], 7);
+        assert_replicates(&world, &[1, 2, 3], 7);
         world.run_ms(60_000);
         assert_eq!((world.leader(), term(&world)), (Some(bridge), before + 1));
         world.heal();
@@ -68,7 +68,7 @@ fn leadership_moves_to_the_node_that_reaches_both_ends_of_a_cut_link() {
 
 #[test]
 fn a_preferred_node_that_flaps_loses_the_leadership_once() {
-    let (mut world, [preferred, ..]) = settled(Options::new(1), 1);
+    let (world, [preferred, ..]) = settled(Options::new(1), 1);
     world.prefer(preferred, 1);
     let mut terms = Vec::new();
     for _ in 0..10 {
@@ -87,7 +87,7 @@ fn a_preferred_node_that_flaps_loses_the_leadership_once() {
 
 #[test]
 fn a_leader_whose_network_turns_slow_is_replaced_once() {
-    let (mut world, [slow, ..]) = settled(Options::new(2), 1);
+    let (world, [slow, ..]) = settled(Options::new(2), 1);
     world.prefer(slow, 1);
     world.slow_network(slow, 40);
     world.run_until(REACTION_MS, "another node leads", |it| {
@@ -100,10 +100,10 @@ fn a_leader_whose_network_turns_slow_is_replaced_once() {
 
 #[test]
 fn a_short_fault_of_the_network_moves_nothing() {
-    let (mut world, [leader, follower, _]) = settled(Options::new(3), 1);
+    let (world, [leader, follower, _]) = settled(Options::new(3), 1);
     let before = term(&world);
     for _ in 0..10 {
-        cut_both_ways(&mut world, leader, follower);
+        cut_both_ways(&world, leader, follower);
         world.run_ms(2_000);
         world.heal();
         world.run_ms(1_000);
@@ -113,7 +113,7 @@ fn a_short_fault_of_the_network_moves_nothing() {
 
 #[test]
 fn lease_reads_resume_after_a_failed_transfer() {
-    let (mut world, [leader, target, _]) = settled(Options::new(4), 1);
+    let (world, [leader, target, _]) = settled(Options::new(4), 1);
     world.isolate(target);
     world.transfer(leader, target);
     assert!(!world.has_lease(leader));
@@ -126,7 +126,7 @@ fn lease_reads_resume_after_a_failed_transfer() {
 
 #[test]
 fn a_leader_whose_entries_do_not_arrive_is_replaced() {
-    let (mut world, [stuck, followers @ ..]) = settled(Options::new(5), 1);
+    let (world, [stuck, followers @ ..]) = settled(Options::new(5), 1);
     for follower in followers {
         world.limit_bandwidth(stuck, follower, 1);
     }
@@ -134,13 +134,13 @@ fn a_leader_whose_entries_do_not_arrive_is_replaced() {
     world.run_until(10_000, "another node leads", |it| {
         it.leader().is_some_and(|leader| leader != stuck)
     });
-    assert_replicates(&mut world, &[1, 2, 3], 2);
+    assert_replicates(&world, &[1, 2, 3], 2);
     assert_ne!(world.outcome(lost), Some(Outcome::Written));
 }
 
 /// Cuts random links, one way or both. After a few elections, a node that reaches the most others leads, and stays.
 fn partition_at_random(seed: u64, stores: u64, round_trip_ms: u64) {
-    let (mut world, _) = settled(
+    let (world, _) = settled(
         Options {
             stores,
             ..Options::new(seed)
@@ -176,7 +176,7 @@ fn partition_at_random(seed: u64, stores: u64, round_trip_ms: u64) {
             "seed {seed}: {cuts:?}\n{}",
             world.describe()
         );
-        assert_replicates(&mut world, &reached(leader), value);
+        assert_replicates(&world, &reached(leader), value);
         world.run_ms(4 * REACTION_MS);
         assert!(
             term(&world) <= before + 4,

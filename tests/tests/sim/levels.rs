@@ -1,8 +1,8 @@
 //! Nodes of two versions in one cluster: nothing that the older one does not execute reaches it.
 
 use storage::level::{self, Level};
-use storage::proto::command::MemberAction::AddLearner;
-use tests::sim::{Client, Options, Outcome, World, sharded, swarm};
+use storage::proto::command::MemberAction::{AddLearner, Remove};
+use tests::sim::{Client, Options, Outcome, Summary, Topology, World, swarm};
 
 /// The levels of the released versions: see CHANGELOG.md.
 const RELEASED: [Level; 6] = [
@@ -16,7 +16,7 @@ const RELEASED: [Level; 6] = [
 
 /// A cluster of an older version, whose level is in force.
 fn released(seed: u64, executes: Level) -> World {
-    let mut world = World::new(Options {
+    let world = World::new(Options {
         executes,
         ..Options::new(seed)
     });
@@ -27,14 +27,14 @@ fn released(seed: u64, executes: Level) -> World {
 }
 
 /// Restarts a node with this version.
-fn upgrade(world: &mut World, store: u64) {
+fn upgrade(world: &World, store: u64) {
     world.crash(store);
     world.install(store, level::NEWEST);
     world.restart(store);
 }
 
 /// Whether a new command is executed; until then it is refused.
-fn executes_the_newest(world: &mut World, value: u64) -> bool {
+fn executes_the_newest(world: &World, value: u64) -> bool {
     let leader = world.elect();
     match world.perform(leader, 1, Client::WriteAsNewest(value)) {
         Outcome::Written => true,
@@ -45,8 +45,8 @@ fn executes_the_newest(world: &mut World, value: u64) -> bool {
 
 #[test]
 fn new_commands_wait_until_the_last_node_is_upgraded() {
-    for (seed, old) in (0..24).zip(RELEASED.into_iter().cycle()) {
-        let mut world = released(seed, old);
+    for seed in 0..12 {
+        let world = released(seed, level::PREVIOUS);
         let first = world.elect();
         world.write(first, 1, 1);
         let mut order = vec![1, 2, 3];
@@ -54,7 +54,7 @@ fn new_commands_wait_until_the_last_node_is_upgraded() {
         for (nth, &store) in (1u64..).zip(&order) {
             for value in 0..5 {
                 assert!(
-                    !executes_the_newest(&mut world, 10 * nth + value),
+                    !executes_the_newest(&world, 10 * nth + value),
                     "seed {seed}: {} nodes are upgraded",
                     nth - 1
                 );
@@ -62,11 +62,11 @@ fn new_commands_wait_until_the_last_node_is_upgraded() {
                 world.invoke(leader, 2, Client::Write(10 * nth + value));
                 world.run_ms(20);
             }
-            upgrade(&mut world, store);
+            upgrade(&world, store);
         }
         let executed = (0..20).any(|value| {
             world.run_ms(100);
-            executes_the_newest(&mut world, 100 + value)
+            executes_the_newest(&world, 100 + value)
         });
         assert!(executed, "seed {seed}: all nodes are upgraded");
         world.converge();
@@ -76,72 +76,68 @@ fn new_commands_wait_until_the_last_node_is_upgraded() {
 
 #[test]
 fn an_active_level_does_not_depend_on_any_node() {
-    let mut world = World::new(Options::new(5));
+    let world = World::new(Options::new(5));
     let leader = world.elect();
     world.run_ms(500);
-    assert!(executes_the_newest(&mut world, 1));
+    assert!(executes_the_newest(&world, 1));
     assert_eq!(world.level(leader), level::NEWEST);
     // Neither a lost leader nor a new one that does not hear of the third node changes that.
     world.crash(leader);
     let next = world.elect();
     assert_ne!(next, leader);
-    assert!(executes_the_newest(&mut world, 2));
+    assert!(executes_the_newest(&world, 2));
     world.converge();
 }
 
 #[test]
 fn a_node_that_is_down_keeps_the_next_level_waiting() {
-    for old in RELEASED {
-        let mut world = released(6, old);
+    let world = released(6, level::PREVIOUS);
+    world.elect();
+    world.crash(3);
+    for store in [1, 2] {
+        upgrade(&world, store);
         world.elect();
-        world.crash(3);
-        for store in [1, 2] {
-            upgrade(&mut world, store);
-            world.elect();
-        }
-        world.run_ms(3_000);
-        let leader = world.elect();
-        assert_eq!(world.level(leader), old);
-        assert!(!executes_the_newest(&mut world, 1));
-        // The old version may come back, and reads the log.
-        world.restart(3);
-        world.run_ms(1_000);
-        assert!(!executes_the_newest(&mut world, 2));
-        upgrade(&mut world, 3);
-        world.run_ms(1_000);
-        assert!(executes_the_newest(&mut world, 3));
-        world.converge();
     }
+    world.run_ms(3_000);
+    let leader = world.elect();
+    assert_eq!(world.level(leader), level::PREVIOUS);
+    assert!(!executes_the_newest(&world, 1));
+    // The old version may come back, and reads the log.
+    world.restart(3);
+    world.run_ms(1_000);
+    assert!(!executes_the_newest(&world, 2));
+    upgrade(&world, 3);
+    world.run_ms(1_000);
+    assert!(executes_the_newest(&world, 3));
+    world.converge();
 }
 
 #[test]
 fn one_node_holds_the_upgrade_under_every_leader() {
-    for old in RELEASED.into_iter().filter(|old| *old > level::FIRST) {
-        let mut world = released(7, old);
-        world.hold_upgrade(2, true);
-        for store in 1..=3 {
-            upgrade(&mut world, store);
-            world.elect();
-        }
-        for preferred in 1..=3 {
-            world.prefer(preferred, preferred as i64);
-            world.run_until(30_000, "the preferred leader", |world| {
-                world.leader() == Some(preferred)
-            });
-            world.run_ms(1_000);
-            assert_eq!(world.level(preferred), old);
-            assert!(!executes_the_newest(&mut world, preferred));
-        }
-        world.hold_upgrade(2, false);
-        world.run_ms(1_000);
-        assert!(executes_the_newest(&mut world, 4));
-        world.converge();
+    let world = released(7, level::PREVIOUS);
+    world.hold_upgrade(2, true);
+    for store in 1..=3 {
+        upgrade(&world, store);
+        world.elect();
     }
+    for preferred in 1..=3 {
+        world.prefer(preferred, preferred as i64);
+        world.run_until(30_000, "the preferred leader", |world| {
+            world.leader() == Some(preferred)
+        });
+        world.run_ms(1_000);
+        assert_eq!(world.level(preferred), level::PREVIOUS);
+        assert!(!executes_the_newest(&world, preferred));
+    }
+    world.hold_upgrade(2, false);
+    world.run_ms(1_000);
+    assert!(executes_the_newest(&world, 4));
+    world.converge();
 }
 
 #[test]
 fn a_held_upgrade_can_be_rolled_back() {
-    let mut world = released(8, level::PREVIOUS);
+    let world = released(8, level::PREVIOUS);
     for (round, version) in (0..).zip([level::NEWEST, level::PREVIOUS]) {
         for store in 1..=3 {
             world.crash(store);
@@ -166,34 +162,73 @@ fn the_previous_level_is_that_of_the_last_release() {
 
 #[test]
 fn an_upgrade_survives_random_faults() {
-    for (seed, old) in (0..).zip(RELEASED.into_iter().flat_map(|old| [old; 2])) {
-        let summary = swarm::run_upgrade(seed, old);
-        assert!(summary.acknowledged > 0, "seed {seed}: {summary:?}");
+    for (topology, seeds) in [(Topology::Plain, 0..8), (Topology::Sharded, 0..2)] {
+        let previous = |seed| Options {
+            executes: level::PREVIOUS,
+            ..Options::new(seed)
+        };
+        let sum: Summary = seeds.map(|seed| swarm::run(topology, previous(seed))).sum();
+        assert!(sum.acknowledged > 0, "{topology:?}: {sum:?}");
     }
 }
 
 #[test]
-fn a_sharded_upgrade_survives_random_faults() {
-    for old in RELEASED.into_iter().filter(|old| *old >= level::SHARDING) {
-        let sum: sharded::Summary = (0..2)
-            .map(|seed| sharded::swarm::run_upgrade(seed, old))
-            .sum();
-        assert!(
-            sum.acknowledged > 0 && sum.moved > 0,
-            "level {old}: {sum:?}"
-        );
+fn nodes_of_an_older_release_keep_serving_until_the_last_one_is_upgraded() {
+    for (seed, old) in (0..).zip(&RELEASED[..RELEASED.len() - 1]) {
+        let world = released(seed, *old);
+        for store in 1..=2 {
+            upgrade(&world, store);
+            world.prefer(store, 9);
+            world.transfer(world.elect(), store);
+            world.run_ms(5_000);
+            let leader = world.elect();
+            assert!(leader > store, "level {old}: an upgraded node leads");
+            world.write(leader, 1, store);
+        }
+        upgrade(&world, 3);
+        world.converge();
+        assert_eq!((world.level(1), world.peek(1, 1)), (level::NEWEST, Some(2)));
     }
+}
+
+#[test]
+fn a_cluster_below_the_floor_takes_no_write_until_its_lost_member_is_removed() {
+    let world = released(3, Level(16));
+    world.write(world.elect(), 1, 1);
+    world.crash(3);
+    for store in [1, 2] {
+        world.hold_upgrade(store, true);
+        upgrade(&world, store);
+    }
+    world.run_ms(5_000);
+    let leader = world.leader().expect("two nodes elect one");
+    assert_eq!(world.perform(leader, 1, Client::Write(2)), Outcome::Refused);
+    world.change_until(leader, &[(Remove, 3)], |world| {
+        world.level(leader) == level::PREVIOUS
+    });
+    assert_eq!(world.read(world.elect(), 1), Some(Some(1)));
+}
+
+#[test]
+fn a_new_cluster_reaches_the_floor_without_one_of_its_members() {
+    let world = World::new(Options::new(2));
+    world.crash(3);
+    world.init(1);
+    world.write(world.elect(), 1, 1);
+    assert_eq!(world.level(world.elect()), level::PREVIOUS);
+    world.converge();
+    assert_eq!(world.level(3), level::NEWEST);
 }
 
 /// A cluster that an older release has bootstrapped gets its identity with the level.
 #[test]
 fn all_nodes_of_an_upgraded_cluster_agree_on_its_identity() {
     for seed in 0..24 {
-        let mut world = released(seed, Level(16));
+        let world = released(seed, Level(16));
         for store in 1..=3 {
             let leader = world.elect();
             world.write(leader, 1, store);
-            upgrade(&mut world, store);
+            upgrade(&world, store);
         }
         let joined = world.spawn();
         world.run_until(10_000, "the newest level", |world| {

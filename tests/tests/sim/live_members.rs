@@ -10,7 +10,7 @@ const SHORT_MS: u64 = 200;
 
 /// A world in which all have heard of all. The leader comes first.
 fn settled(options: Options) -> (World, [u64; 3]) {
-    let mut world = World::new(options);
+    let world = World::new(options);
     let leader = world.elect();
     world.run_ms(SHORT_MS);
     for store in 1..=3 {
@@ -22,7 +22,7 @@ fn settled(options: Options) -> (World, [u64; 3]) {
 #[test]
 fn a_silent_leader_is_never_among_the_live_members_of_the_next() {
     for seed in 0..10 {
-        let (mut world, [old, ..]) = settled(Options::new(seed));
+        let (world, [old, ..]) = settled(Options::new(seed));
         world.isolate(old);
         world.run_until(10 * LONG_MS, "another leader", |world| {
             world.leader().is_some_and(|leader| leader != old)
@@ -34,7 +34,7 @@ fn a_silent_leader_is_never_among_the_live_members_of_the_next() {
 
 #[test]
 fn a_stopping_node_leaves_the_live_members_while_it_still_answers() {
-    let (mut world, [leader, other, stopping]) = settled(Options::new(1));
+    let (world, [leader, other, stopping]) = settled(Options::new(1));
     world.begin_to_stop(stopping);
     world.run_ms(SHORT_MS);
     assert_eq!(
@@ -45,7 +45,7 @@ fn a_stopping_node_leaves_the_live_members_while_it_still_answers() {
 
 #[test]
 fn a_leader_that_stops_is_never_among_the_live_members_of_its_successor() {
-    let (mut world, [old, new, _]) = settled(Options::new(1));
+    let (world, [old, new, _]) = settled(Options::new(1));
     world.begin_to_stop(old);
     world.transfer(old, new);
     world.run_until(LONG_MS, "it leads", |world| world.leader() == Some(new));
@@ -57,7 +57,7 @@ fn a_leader_that_stops_is_never_among_the_live_members_of_its_successor() {
 
 #[test]
 fn a_node_that_needs_a_snapshot_is_among_the_live_members_when_it_has_it() {
-    let (mut world, [leader, _, late]) = settled(Options {
+    let (world, [leader, _, late]) = settled(Options {
         log_retention_bytes: 0,
         ..Options::new(1)
     });

@@ -5,7 +5,7 @@ use tests::sim::{Client, Options, World};
 
 /// A world with its leader.
 fn elected(seed: u64) -> (World, u64) {
-    let mut world = World::new(Options::new(seed));
+    let world = World::new(Options::new(seed));
     let leader = world.elect();
     (world, leader)
 }
@@ -20,7 +20,7 @@ fn is_member(world: &World, leader: u64, store: u64) -> bool {
 }
 
 /// Adds a node and waits until it votes.
-fn grow(world: &mut World, leader: u64) -> u64 {
+fn grow(world: &World, leader: u64) -> u64 {
     let new = world.spawn();
     world.change_until(leader, &[(AddLearner, new)], |world| {
         is_member(world, leader, new)
@@ -34,10 +34,10 @@ fn grow(world: &mut World, leader: u64) -> u64 {
 #[test]
 fn a_new_store_gets_everything_and_counts_for_a_majority() {
     for seed in 0..10 {
-        let (mut world, leader) = elected(seed);
+        let (world, leader) = elected(seed);
         world.write(leader, 1, 7);
-        let fourth = grow(&mut world, leader);
-        let fifth = grow(&mut world, leader);
+        let fourth = grow(&world, leader);
+        let fifth = grow(&world, leader);
         assert_eq!(world.peek(fourth, 1), Some(7));
         // Two of the initial members may go now.
         let others: Vec<u64> = (1..=3).filter(|store| *store != leader).collect();
@@ -54,7 +54,7 @@ fn a_new_store_gets_everything_and_counts_for_a_majority() {
 #[test]
 fn a_store_is_replaced_by_a_joint_change() {
     for seed in 0..10 {
-        let (mut world, leader) = elected(seed);
+        let (world, leader) = elected(seed);
         let (new, old) = (world.spawn(), leader % 3 + 1);
         let mut expected: Vec<u64> = (1..=3).filter(|store| *store != old).collect();
         expected.push(new);
@@ -72,7 +72,7 @@ fn a_store_is_replaced_by_a_joint_change() {
 #[test]
 fn a_joining_store_crashes_at_any_moment_and_joins_all_the_same() {
     for seed in 0..20 {
-        let (mut world, leader) = elected(seed);
+        let (world, leader) = elected(seed);
         for value in 0..30 {
             world.write(leader, 3, value);
         }
@@ -94,7 +94,7 @@ fn a_joining_store_crashes_at_any_moment_and_joins_all_the_same() {
 
 /// A leader that keeps little of the log, under a load that never ends, while a new node gets a snapshot that takes long.
 fn joins_under_load(log_retention_bytes: u64, snapshot_ms: u64, rounds: u64) -> (World, u64, u64) {
-    let mut world = World::new(Options {
+    let world = World::new(Options {
         log_retention_bytes,
         ..Options::new(9)
     });
@@ -130,7 +130,7 @@ fn joins_under_load(log_retention_bytes: u64, snapshot_ms: u64, rounds: u64) -> 
 
 #[test]
 fn a_joining_store_whose_snapshot_takes_long_catches_up_under_load() {
-    let (mut world, leader, new) = joins_under_load(20_000, 1_000, 400);
+    let (world, leader, new) = joins_under_load(20_000, 1_000, 400);
     assert!(
         world.voters(leader).contains(&new),
         "it needed {} snapshots:\n{}",
@@ -143,7 +143,7 @@ fn a_joining_store_whose_snapshot_takes_long_catches_up_under_load() {
 
 #[test]
 fn the_log_does_not_grow_without_bound_for_a_store_that_is_too_slow() {
-    let (mut world, leader, new) = joins_under_load(20_000, 60_000, 1_000);
+    let (world, leader, new) = joins_under_load(20_000, 60_000, 1_000);
     assert!(!world.voters(leader).contains(&new));
     world.slow_snapshots(30);
     world.run_until(70_000, "it votes when the load is over", |world| {

@@ -17,14 +17,14 @@ type Roles = [u64; 3];
 
 /// A cluster with so many keys that a snapshot has several batches.
 fn filled_cache(options: Options) -> (World, Roles) {
-    let (mut world, roles) = cache_with(options);
+    let (world, roles) = cache_with(options);
     (2..100).for_each(|key| world.write(roles[0], key, key.into()));
     world.time_snapshots(TRANSFER_MS);
     (world, roles)
 }
 
 /// Runs for some steps. Each changes a key, and some collections.
-fn run_with_writes(world: &mut World, steps: std::ops::Range<u64>) {
+fn run_with_writes(world: &World, steps: std::ops::Range<u64>) {
     for step in steps {
         if let Some(leader) = world.leader() {
             world.invoke(leader, 2 + step as u8, Client::Write(1_000 + step));
@@ -34,27 +34,27 @@ fn run_with_writes(world: &mut World, steps: std::ops::Range<u64>) {
 }
 
 /// Restarts a follower, injects `fault` after some steps, and checks that all replicas end up with all keys.
-fn resync_with_fault(after_steps: u64, fault: impl Fn(&mut World, Roles)) {
-    let (mut world, roles) = filled_cache(Options::memory_only(after_steps));
-    kill_and_restart(&mut world, &[roles[1]]);
-    run_with_writes(&mut world, 0..after_steps);
-    fault(&mut world, roles);
-    run_with_writes(&mut world, after_steps..STEPS + 20);
+fn resync_with_fault(after_steps: u64, fault: impl Fn(&World, Roles)) {
+    let (world, roles) = filled_cache(Options::memory_only(after_steps));
+    kill_and_restart(&world, &[roles[1]]);
+    run_with_writes(&world, 0..after_steps);
+    fault(&world, roles);
+    run_with_writes(&world, after_steps..STEPS + 20);
     world.converge();
-    assert_whole(&mut world);
+    assert_whole(&world);
 }
 
-fn in_each_phase(fault: impl Fn(&mut World, Roles)) {
+fn in_each_phase(fault: impl Fn(&World, Roles)) {
     (0..STEPS).for_each(|steps| resync_with_fault(steps, &fault));
 }
 
 #[test]
 fn a_resync_writes_no_keys_to_any_disk() {
-    let (mut world, roles @ [leader, receiver, _]) = filled_cache(Options::memory_only(1));
-    kill_and_restart(&mut world, &[receiver]);
+    let (world, roles @ [leader, receiver, _]) = filled_cache(Options::memory_only(1));
+    kill_and_restart(&world, &[receiver]);
     let mut states = Vec::new();
     for step in 0..STEPS {
-        run_with_writes(&mut world, step..step + 1);
+        run_with_writes(&world, step..step + 1);
         assert_eq!(world.keys(leader), Some(KeyState::Memory));
         states.extend(world.keys(receiver));
     }
@@ -68,8 +68,8 @@ fn a_resync_writes_no_keys_to_any_disk() {
         (world.snapshots_sent(), world.snapshots_from_memory()),
         (1, 1)
     );
-    assert_whole(&mut world);
-    kill_and_restart(&mut world, &roles);
+    assert_whole(&world);
+    kill_and_restart(&world, &roles);
     assert_eq!(roles.map(|it| world.keys(it)), [Some(KeyState::Lost); 3]);
 }
 
@@ -115,24 +115,24 @@ fn the_link_fails() {
 fn the_power_fails_at_each_write_of_the_receiver() {
     let mut cuts = 0;
     for nth in 1..16 {
-        let (mut world, [_, receiver, _]) = filled_cache(Options::memory_only(nth));
-        kill_and_restart(&mut world, &[receiver]);
+        let (world, [_, receiver, _]) = filled_cache(Options::memory_only(nth));
+        kill_and_restart(&world, &[receiver]);
         world.cut_power_at(receiver, nth);
-        run_with_writes(&mut world, 0..STEPS);
+        run_with_writes(&world, 0..STEPS);
         cuts += u64::from(!world.is_up(receiver));
-        assert_whole(&mut world);
+        assert_whole(&world);
     }
     assert_eq!(cuts, 15);
 }
 
 #[test]
 fn a_follower_beyond_the_log_drops_its_keys_before_it_gets_new_ones() {
-    let (mut world, [leader, behind, _]) = filled_cache(Options {
+    let (world, [leader, behind, _]) = filled_cache(Options {
         log_retention_bytes: 1 << 10,
         ..Options::memory_only(1)
     });
     world.isolate(behind);
-    run_with_writes(&mut world, 0..200);
+    run_with_writes(&world, 0..200);
     world.checkpoint(leader);
     world.run_until(20_000, "the log is compacted", |world| {
         world.first_log_index(leader) > world.last_log_index(behind).next()
@@ -147,12 +147,12 @@ fn a_follower_beyond_the_log_drops_its_keys_before_it_gets_new_ones() {
         (world.keys(leader), world.snapshots_from_memory()),
         (Some(KeyState::Memory), 1)
     );
-    assert_whole(&mut world);
+    assert_whole(&world);
 }
 
 #[test]
 fn a_new_member_gets_the_keys_from_memory() {
-    let (mut world, [leader, ..]) = filled_cache(Options::memory_only(1));
+    let (world, [leader, ..]) = filled_cache(Options::memory_only(1));
     let new = world.spawn();
     world.change_until(leader, &[(MemberAction::AddLearner, new)], |world| {
         assert_eq!(world.keys(leader), Some(KeyState::Memory));
@@ -162,5 +162,5 @@ fn a_new_member_gets_the_keys_from_memory() {
         (world.peek(new, 99), world.snapshots_from_memory()),
         (Some(99), 1)
     );
-    assert_whole(&mut world);
+    assert_whole(&world);
 }

@@ -1,6 +1,6 @@
 //! Virtual machines whose clocks stop while their host pauses them. Leases then allow stale reads, and `read-leases no` does not.
 
-use tests::sim::{Options, World, swarm};
+use tests::sim::{Options, Summary, Topology, World, swarm};
 
 use super::sabotage::{NOT_LINEARIZABLE, assert_noticed_in};
 
@@ -11,7 +11,7 @@ const PAUSE_MS: u64 = 3_000;
 
 /// What the old leader reads when it wakes, after its successor has replaced 1 by 2. `None` if it refuses.
 fn read_after_pause(read_leases: bool) -> Option<Option<u64>> {
-    let mut world = World::new(Options {
+    let world = World::new(Options {
         read_leases,
         pauses_stop_clocks: true,
         ..Options::new(1)
@@ -29,6 +29,15 @@ fn read_after_pause(read_leases: bool) -> Option<Option<u64>> {
     world.read(old, 0)
 }
 
+fn run_with_stopping_clocks(seed: u64, read_leases: bool) -> Summary {
+    let options = Options {
+        read_leases,
+        pauses_stop_clocks: true,
+        ..Options::new(seed)
+    };
+    swarm::run(Topology::Plain, options)
+}
+
 #[test]
 fn a_leader_that_wakes_reads_an_old_value_only_with_leases() {
     assert_eq!(read_after_pause(true), Some(Some(1)));
@@ -38,13 +47,13 @@ fn a_leader_that_wakes_reads_an_old_value_only_with_leases() {
 #[test]
 fn the_swarm_finds_a_stale_read_with_leases() {
     assert_noticed_in(0..SEEDS, NOT_LINEARIZABLE, |seed| {
-        swarm::run_with_stopping_clocks(seed, true);
+        run_with_stopping_clocks(seed, true);
     });
 }
 
 #[test]
 fn the_swarm_finds_no_stale_read_without_leases() {
-    let runs = (0..SEEDS).map(|seed| swarm::run_with_stopping_clocks(seed, false));
+    let runs = (0..SEEDS).map(|seed| run_with_stopping_clocks(seed, false));
     let acknowledged: u64 = runs.map(|summary| summary.acknowledged).sum();
     assert!(
         acknowledged > SEEDS * 50,

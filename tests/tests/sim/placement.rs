@@ -3,10 +3,10 @@
 //! More seeds: `cargo run --release -p tests --example trials -- swarm --placed 100 1000` (first seed, number of seeds).
 
 use storage::proto::shard::shard_command::Action;
-use tests::sim::sharded::{Placing, ShardedWorld, Summary, swarm};
-use tests::sim::{Options, Outcome, Sabotage};
+use tests::sim::{Options, Outcome, Placing, Sabotage, Summary, Topology, World, swarm};
 
 use super::sabotage::{NOT_LINEARIZABLE, assert_noticed};
+use super::sharding::half_unsynced;
 
 /// Seeds of an ordinary test run.
 const SEEDS: u64 = 4;
@@ -16,7 +16,7 @@ const ROOT: u64 = 1;
 #[test]
 fn no_seed_breaks_a_promise() {
     let sum: Summary = (0..SEEDS)
-        .map(|seed| swarm::run_placed(seed, Sabotage::None))
+        .map(|seed| swarm::run(Topology::Placed, half_unsynced(seed)))
         .sum();
     assert!(
         sum.acknowledged > SEEDS * 100 && sum.moved > SEEDS && sum.remote_outcomes > 0,
@@ -30,7 +30,7 @@ fn no_seed_breaks_a_promise() {
 }
 
 /// Five nodes with three copies of each Region. None is replaced.
-pub(super) fn five_stores_at_rest(options: Options, root_voters: usize) -> ShardedWorld {
+pub(super) fn five_stores_at_rest(options: Options, root_voters: usize) -> World {
     let options = Options {
         stores: 5,
         ..options
@@ -41,7 +41,7 @@ pub(super) fn five_stores_at_rest(options: Options, root_voters: usize) -> Shard
         replace_after_ms: 600_000,
         root_voters,
     };
-    let world = ShardedWorld::placed(options, placing);
+    let world = World::placed(options, placing);
     assert!(world.order(Action::TurnOn(1)));
     world.come_to_rest();
     world
@@ -57,7 +57,7 @@ fn wake_a_former_leader(sabotage: Sabotage) {
     assert!(world.order(Action::Pause(true)));
 
     let region = world.region_of(0);
-    let former = world.leader(region).expect("a leader");
+    let former = world.leader_of(region).expect("a leader");
     let placed = world.stores_with(region);
     let mut stores: Vec<_> = (1..=5).filter(|it| *it != former).collect();
     stores.sort_by_key(|it| !placed.contains(it));

@@ -1,7 +1,7 @@
 //! Machines that lose power while logs are synced once a second (`appendfsync everysec`).
 
 use storage::engine::Durability;
-use tests::sim::{Client, Options, Sabotage, World, swarm};
+use tests::sim::{Client, Options, Sabotage, Topology, World, swarm};
 
 use super::sabotage::{COMMITTED_TWICE, assert_noticed, assert_noticed_in};
 
@@ -24,7 +24,7 @@ fn world(stores: u64, sabotage: Sabotage) -> World {
 }
 
 /// The leader and the others, once all have the first entry of its term.
-fn settled(world: &mut World) -> (u64, Vec<u64>) {
+fn settled(world: &World) -> (u64, Vec<u64>) {
     let leader = world.elect();
     world.run_ms(100);
     let others = world.stores().into_iter().filter(|store| *store != leader);
@@ -33,8 +33,8 @@ fn settled(world: &mut World) -> (u64, Vec<u64>) {
 
 #[test]
 fn a_late_answer_to_an_earlier_campaign_does_not_elect_a_node_that_has_lost_its_tail() {
-    let mut world = world(3, Sabotage::None);
-    let (leader, others) = settled(&mut world);
+    let world = world(3, Sabotage::None);
+    let (leader, others) = settled(&world);
     let (forgetful, lagging) = (others[0], others[1]);
     world.run_ms(1_000 - world.true_ms() % 1_000 + 100);
     world.cut(leader, lagging);
@@ -58,15 +58,15 @@ fn a_late_answer_to_an_earlier_campaign_does_not_elect_a_node_that_has_lost_its_
 #[test]
 fn no_seed_loses_what_was_acknowledged() {
     let acknowledged: u64 = (0..SEEDS)
-        .map(|seed| swarm::run_unsynced(seed, Sabotage::None).acknowledged)
+        .map(|seed| swarm::run(Topology::Plain, Options::unsynced(seed)).acknowledged)
         .sum();
     assert!(acknowledged > SEEDS * 50, "{acknowledged} operations");
 }
 
 #[test]
 fn a_follower_that_lost_its_log_tail_catches_up_without_an_election() {
-    let mut world = world(3, Sabotage::None);
-    let (leader, others) = settled(&mut world);
+    let world = world(3, Sabotage::None);
+    let (leader, others) = settled(&world);
     let term = world.term(leader);
     for value in 0..20 {
         world.write(leader, 1, value);
@@ -87,8 +87,8 @@ fn a_follower_that_lost_its_log_tail_catches_up_without_an_election() {
 
 /// Two have a write; one loses power, the other one is gone before the first has caught up. The third one does not have it.
 fn fail_one_after_the_other(sabotage: Sabotage) {
-    let mut world = world(3, sabotage);
-    let (leader, others) = settled(&mut world);
+    let world = world(3, sabotage);
+    let (leader, others) = settled(&world);
     let (first, late) = (others[0], others[1]);
     world.cut(leader, late);
     world.write(leader, 1, 42);
@@ -120,7 +120,10 @@ fn a_lost_write_after_two_successive_failures_is_noticed() {
 #[test]
 fn power_cuts_that_nobody_notices_are_noticed_by_the_swarm() {
     assert_noticed_in(0..SEEDS, COMMITTED_TWICE, |seed| {
-        swarm::run_unsynced(seed, Sabotage::IgnorePowerCuts);
+        swarm::run(
+            Topology::Plain,
+            Options::unsynced(seed).with(Sabotage::IgnorePowerCuts),
+        );
     });
 }
 
@@ -128,8 +131,8 @@ fn power_cuts_that_nobody_notices_are_noticed_by_the_swarm() {
 #[test]
 fn after_a_total_power_cut_the_node_with_the_newest_log_is_elected() {
     for stores in [2, 3, 5] {
-        let mut world = world(stores, Sabotage::None);
-        let (leader, others) = settled(&mut world);
+        let world = world(stores, Sabotage::None);
+        let (leader, others) = settled(&world);
         world.write(leader, 1, 1);
         // A second later it is on all disks.
         world.run_ms(1_100);
@@ -155,8 +158,8 @@ fn after_a_total_power_cut_the_node_with_the_newest_log_is_elected() {
 
 #[test]
 fn a_majority_with_lost_log_tails_waits_a_limited_time_for_the_others() {
-    let mut world = world(3, Sabotage::None);
-    let (leader, others) = settled(&mut world);
+    let world = world(3, Sabotage::None);
+    let (leader, others) = settled(&world);
     world.write(leader, 1, 1);
     world.run_ms(1_100);
     world.write(leader, 1, 2);
@@ -177,8 +180,8 @@ fn a_majority_with_lost_log_tails_waits_a_limited_time_for_the_others() {
 
 #[test]
 fn the_last_leader_is_reelected_without_waiting_for_missing_nodes() {
-    let mut world = world(3, Sabotage::None);
-    let (leader, others) = settled(&mut world);
+    let world = world(3, Sabotage::None);
+    let (leader, others) = settled(&world);
     world.kill(others[1]);
     world.write(leader, 1, 1);
     world.lose_unsynced(others[0]);
@@ -196,7 +199,7 @@ fn the_last_leader_is_reelected_without_waiting_for_missing_nodes() {
 
 #[test]
 fn a_single_store_starts_at_once() {
-    let mut world = world(1, Sabotage::None);
+    let world = world(1, Sabotage::None);
     let leader = world.elect();
     world.write(leader, 1, 1);
     world.run_ms(1_100);
@@ -209,41 +212,11 @@ fn a_single_store_starts_at_once() {
     assert_eq!(world.read(leader, 1), Some(Some(1)));
 }
 
-/// The others belong to a release that knows nothing of all this.
-#[test]
-fn an_older_leader_brings_a_new_store_up_to_date() {
-    let mut world = world(3, Sabotage::None);
-    let (leader, others) = settled(&mut world);
-    world.make_old(leader);
-    world.make_old(others[1]);
-    for value in 0..20 {
-        world.write(leader, 1, value);
-    }
-    world.lose_unsynced(others[0]);
-    world.disconnect(leader, others[0]);
-    world.restart(others[0]);
-    world.run_ms(LONG_MS);
-    world.write(leader, 1, 100);
-    world.run_until(LONG_MS, "its log is whole", |world| {
-        !world.may_lack_tail(others[0]) && world.peek(others[0], 1) == Some(100)
-    });
-    assert_eq!(world.leader(), Some(leader));
-    // And it votes for an older candidate as ever.
-    world.lose_unsynced(others[0]);
-    world.kill(leader);
-    world.restart(others[0]);
-    world.run_until(LONG_MS, "another leader", |world| {
-        world.leader() == Some(others[1])
-    });
-    world.elect();
-    world.write(others[1], 1, 101);
-}
-
 /// Two go on without the third, which has executed entries that they have lost. The third must not go on as if nothing had happened.
 #[test]
 fn a_node_that_applied_entries_the_others_lost_stops() {
-    let mut world = world(3, Sabotage::None);
-    let (leader, others) = settled(&mut world);
+    let world = world(3, Sabotage::None);
+    let (leader, others) = settled(&world);
     world.write(leader, 1, 1);
     world.run_ms(1_100);
     for value in 2..10 {

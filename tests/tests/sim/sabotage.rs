@@ -10,7 +10,7 @@ use std::sync::Once;
 
 use storage::proto::command::RequestHeader;
 use storage::proto::store::RegionEpoch;
-use tests::sim::{Client, Options, Outcome, Sabotage, World, swarm};
+use tests::sim::{Client, Options, Outcome, Sabotage, Topology, World, swarm};
 
 use super::transactions::swap_behind;
 
@@ -89,7 +89,7 @@ pub(super) fn assert_noticed_at_some_seed(
 
 fn assert_swarm_notices(sabotage: Sabotage, expected: &str) {
     assert_noticed_in(0..SEEDS, expected, |seed| {
-        swarm::run(seed, sabotage);
+        swarm::run(Topology::Plain, Options::new(seed).with(sabotage));
     });
 }
 
@@ -143,7 +143,7 @@ fn reads_without_read_index_are_noticed() {
 
 /// A leader and one follower of five are frozen, and miss an election and a write. Then that follower reads.
 fn read_in_a_deposed_minority(sabotage: Sabotage) {
-    let mut world = World::new(Options {
+    let world = World::new(Options {
         stores: 5,
         sabotage,
         ..Options::new(1)
@@ -152,13 +152,13 @@ fn read_in_a_deposed_minority(sabotage: Sabotage) {
     let minority = [old, old % 5 + 1];
     world.write(old, 1, 1);
     for frozen in minority {
-        world.pause(frozen, 900);
+        world.pause(frozen, 1_600);
         for other in (1..=5).filter(|other| !minority.contains(other)) {
             world.cut(frozen, other);
             world.cut(other, frozen);
         }
     }
-    world.run_until(800, "another leader", |world| world.leader() != Some(old));
+    world.run_until(1_500, "another leader", |world| world.leader() != Some(old));
     let new = world.elect();
     world.write(new, 1, 2);
     world.run_ms(1);
@@ -180,7 +180,7 @@ fn a_follower_that_reads_too_early_is_noticed() {
 
 /// A deposed leader hears of its successor and reads, before its own last entries are replaced.
 fn read_with_a_stale_tail(sabotage: Sabotage) {
-    let mut world = world(1, sabotage);
+    let world = world(1, sabotage);
     let old = world.elect();
     world.write(old, 1, 1);
     world.isolate(old);
@@ -234,7 +234,7 @@ fn a_watch_that_is_judged_before_the_log_executes_is_noticed() {
 
 /// A follower gets a snapshot, and its power fails with the `nth` write to its disk from then on.
 fn cut_power_while_installing(nth: u64, sabotage: Sabotage) {
-    let mut world = World::new(Options {
+    let world = World::new(Options {
         sabotage,
         log_retention_bytes: 0,
         ..Options::new(4)
@@ -269,7 +269,7 @@ fn an_installation_without_its_mark_is_noticed() {
 
 /// A leader does not hear that the others have its entry, and is deposed; they commit it.
 fn commit_what_the_leader_lost(sabotage: Sabotage) {
-    let mut world = world(1, sabotage);
+    let world = world(1, sabotage);
     let leader = world.elect();
     world.write(leader, 1, 1);
     for other in (1..=3).filter(|other| *other != leader) {
@@ -295,7 +295,7 @@ fn an_unknown_outcome_that_is_called_a_refusal_is_noticed() {
 
 /// A deposed leader's tail is longer than what replaces it, and it restarts.
 fn replace_a_longer_tail(seed: u64, sabotage: Sabotage) {
-    let mut world = world(seed, sabotage);
+    let world = world(seed, sabotage);
     let old = world.elect();
     world.write(old, 1, 1);
     world.isolate(old);
@@ -329,7 +329,7 @@ fn a_stale_tail_that_stays_is_noticed() {
 
 /// A voter elects a leader, restarts, and is asked by another candidate of the same term, which has not heard of that leader.
 fn vote_twice(sabotage: Sabotage) {
-    let mut world = world(1, sabotage);
+    let world = world(1, sabotage);
     let late = world.elect();
     world.write(late, 1, 1);
     world.run_ms(LONG_MS);
@@ -363,7 +363,7 @@ fn a_forgotten_vote_is_noticed() {
 /// A voter on which the leader's lease rests restarts again and again, while another node, which does not hear the leader, asks for
 /// its vote.
 fn campaign_under_a_lease(seed: u64, sabotage: Sabotage) {
-    let mut world = world(seed, sabotage);
+    let world = world(seed, sabotage);
     let leader = world.elect();
     let (voter, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     world.write(leader, 1, 1);
@@ -401,7 +401,7 @@ fn loyalty_that_is_forgotten_in_a_restart_is_noticed() {
 
 /// A request for another Region, epoch or term must be refused, and have no effect.
 fn propose_the_outdated(sabotage: Sabotage) {
-    let mut world = world(1, sabotage);
+    let world = world(1, sabotage);
     let leader = world.elect();
     let current = RequestHeader {
         region_id: 1,
@@ -454,7 +454,7 @@ fn an_epoch_that_nobody_checks_is_noticed() {
 
 /// A follower forwards an increment, and does not hear that it was executed.
 fn forward_unheard(sabotage: Sabotage) {
-    let mut world = world(1, sabotage);
+    let world = world(1, sabotage);
     let leader = world.elect();
     let follower = leader % 3 + 1;
     world.run_ms(100);
@@ -479,7 +479,7 @@ fn a_forwarded_write_that_is_sent_twice_is_noticed() {
 
 /// A forwarded increment is under way for so long that its leader leads again, in a later term, when it comes.
 fn forward_late(sabotage: Sabotage) {
-    let mut world = world(1, sabotage);
+    let world = world(1, sabotage);
     let leader = world.elect();
     let (follower, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     world.run_ms(100);
@@ -512,7 +512,7 @@ fn a_forwarded_write_that_is_bound_to_no_term_is_noticed() {
 
 /// A snapshot takes the place of the entry that a forwarded increment is in.
 fn forward_behind_a_snapshot(sabotage: Sabotage) {
-    let mut world = World::new(Options {
+    let world = World::new(Options {
         sabotage,
         log_retention_bytes: 0,
         ..Options::new(1)

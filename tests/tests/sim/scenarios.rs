@@ -17,7 +17,7 @@ fn other_than(store: u64) -> u64 {
 
 #[test]
 fn a_leader_is_elected_and_only_one() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     world.run_ms(LONG_MS);
     assert_eq!(
@@ -29,7 +29,7 @@ fn a_leader_is_elected_and_only_one() {
 
 #[test]
 fn no_reachable_node_is_reported_as_lost() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     for _ in 0..LONG_MS / 10 {
         assert_eq!(world.lost(leader), [0; 0]);
@@ -44,7 +44,7 @@ fn no_reachable_node_is_reported_as_lost() {
 
 #[test]
 fn what_was_written_is_read() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     world.write(leader, 1, 42);
     assert_eq!(world.read(leader, 1), Some(Some(42)));
@@ -55,7 +55,7 @@ fn what_was_written_is_read() {
 
 #[test]
 fn a_follower_reads_however_long_the_round_trip_is() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     world.write(leader, 1, 42);
     world.set_latency(40);
@@ -64,7 +64,7 @@ fn a_follower_reads_however_long_the_round_trip_is() {
 
 #[test]
 fn a_follower_reads_linearizably_by_read_index() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     let follower = other_than(leader);
     world.cut(leader, follower);
@@ -80,7 +80,7 @@ fn a_follower_reads_linearizably_by_read_index() {
 
 /// Register 1 holds 1. The leader has proposed 2, and executes nothing for half a second.
 fn leader_late_with_a_write() -> (World, u64) {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     world.write(leader, 1, 1);
     world.stall_apply(leader, 500);
@@ -90,7 +90,7 @@ fn leader_late_with_a_write() -> (World, u64) {
 
 #[test]
 fn a_follower_shows_no_write_that_a_read_at_the_leader_would_miss() {
-    let (mut world, leader) = leader_late_with_a_write();
+    let (world, leader) = leader_late_with_a_write();
     world.run_ms(100);
     let at_follower = world.invoke(other_than(leader), 1, Client::Read);
     world.run_ms(200);
@@ -104,7 +104,7 @@ fn a_follower_shows_no_write_that_a_read_at_the_leader_would_miss() {
 
 #[test]
 fn a_leader_has_no_lease_while_followers_are_ahead_by_a_change_of_members() {
-    let (mut world, leader) = leader_late_with_a_write();
+    let (world, leader) = leader_late_with_a_write();
     let removed = other_than(leader);
     world.change(leader, &[(MemberAction::Remove, removed)]);
     let follower = other_than(removed);
@@ -118,7 +118,7 @@ fn a_leader_has_no_lease_while_followers_are_ahead_by_a_change_of_members() {
 
 #[test]
 fn acknowledged_writes_survive_the_crash_of_all() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     for value in 0..20 {
         world.write(leader, (value % 4) as u8, value);
@@ -138,7 +138,7 @@ fn acknowledged_writes_survive_the_crash_of_all() {
 
 #[test]
 fn acknowledged_writes_survive_the_loss_of_the_leader() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     world.write(leader, 1, 5);
     world.crash(leader);
@@ -152,7 +152,7 @@ fn acknowledged_writes_survive_the_loss_of_the_leader() {
 
 #[test]
 fn a_minority_acknowledges_nothing() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     world.isolate(leader);
     let acknowledged = world.acknowledged();
@@ -166,7 +166,7 @@ fn a_minority_acknowledges_nothing() {
 
 #[test]
 fn the_stale_tail_of_a_deposed_leader_is_replaced() {
-    let mut world = world();
+    let world = world();
     let old = world.elect();
     world.write(old, 1, 1);
     world.isolate(old);
@@ -191,7 +191,7 @@ fn the_stale_tail_of_a_deposed_leader_is_replaced() {
 
 #[test]
 fn a_leader_cut_off_loses_its_lease_before_another_leads() {
-    let mut world = world();
+    let world = world();
     let old = world.elect();
     world.write(old, 1, 1);
     world.isolate(old);
@@ -211,7 +211,7 @@ fn a_leader_cut_off_loses_its_lease_before_another_leads() {
 
 #[test]
 fn a_leader_paused_beyond_its_lease_does_not_answer_from_it() {
-    let mut world = world();
+    let world = world();
     let old = world.elect();
     world.write(old, 1, 1);
     world.pause(old, 2_000);
@@ -234,7 +234,7 @@ fn a_leader_paused_beyond_its_lease_does_not_answer_from_it() {
 fn a_voter_that_restarts_does_not_help_to_break_a_lease() {
     // It has promised loyalty to the leader and forgets it in the restart.
     for seed in 0..20 {
-        let mut world = World::new(Options::new(seed));
+        let world = World::new(Options::new(seed));
         let leader = world.elect();
         let voter = other_than(leader);
         let rival = other_than(voter);
@@ -256,7 +256,7 @@ fn a_voter_that_restarts_does_not_help_to_break_a_lease() {
 
 #[test]
 fn leadership_moves_on_request_and_the_lease_with_it() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     let target = other_than(leader);
     world.write(leader, 1, 1);
@@ -276,7 +276,7 @@ fn leadership_moves_on_request_and_the_lease_with_it() {
 
 #[test]
 fn the_log_is_compacted_behind_a_checkpoint_and_replayed_from_it() {
-    let mut world = World::new(Options {
+    let world = World::new(Options {
         stores: 1,
         ..Options::new(3)
     });
@@ -300,7 +300,7 @@ fn the_log_is_compacted_behind_a_checkpoint_and_replayed_from_it() {
 
 #[test]
 fn a_follower_that_fell_behind_the_log_catches_up_by_snapshot() {
-    let mut world = World::new(Options {
+    let world = World::new(Options {
         log_retention_bytes: 0,
         ..Options::new(4)
     });
@@ -326,22 +326,22 @@ fn a_follower_that_fell_behind_the_log_catches_up_by_snapshot() {
 
 #[test]
 fn a_follower_keeps_only_the_log_that_another_member_lacks() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     let lagging = other_than(leader);
     let keeping = (1..=3)
         .find(|it| ![leader, lagging].contains(it))
         .expect("a third");
-    let write_and_checkpoint = |world: &mut World| {
+    let write_and_checkpoint = |world: &World| {
         (0..10).for_each(|value| world.write(leader, 1, value));
         world.run_ms(LONG_MS);
         world.checkpoint(keeping);
     };
-    write_and_checkpoint(&mut world);
+    write_and_checkpoint(&world);
     let all_have = world.applied(keeping);
     assert_eq!(world.first_log_index(keeping), all_have.next());
     world.crash(lagging);
-    write_and_checkpoint(&mut world);
+    write_and_checkpoint(&world);
     assert!(world.applied(keeping) > all_have);
     assert_eq!(world.first_log_index(keeping), all_have.next());
     world.crash(leader);
@@ -355,7 +355,7 @@ fn a_follower_keeps_only_the_log_that_another_member_lacks() {
 /// What it proposed in its former term, and cannot tell the outcome of, is not mixed up with what it proposes now.
 #[test]
 fn a_reelected_leader_answers_its_new_proposals() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     world.isolate(leader);
     for value in 0..20 {
@@ -383,7 +383,7 @@ fn a_reelected_leader_answers_its_new_proposals() {
 
 #[test]
 fn a_one_way_partition_does_not_stop_the_cluster() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     let deaf = other_than(leader);
     world.cut(leader, deaf);
@@ -396,7 +396,7 @@ fn a_one_way_partition_does_not_stop_the_cluster() {
 
 #[test]
 fn a_clock_that_jumps_changes_no_history() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     world.write(leader, 1, 1);
     world.jump_clock(leader, -3_600_000);
@@ -411,7 +411,7 @@ fn a_clock_that_jumps_changes_no_history() {
 /// The answer to a read that a node asked for before it crashed may arrive when it asks for another one.
 #[test]
 fn a_reply_from_before_a_restart_is_not_matched_to_a_new_request() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     let follower = other_than(leader);
     world.write(leader, 1, 1);
@@ -436,7 +436,7 @@ fn a_reply_from_before_a_restart_is_not_matched_to_a_new_request() {
 
 #[test]
 fn leadership_goes_to_the_store_of_the_highest_priority_and_comes_back_to_it() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     let better = other_than(leader);
     world.prefer(better, 1);
@@ -458,7 +458,7 @@ fn leadership_goes_to_the_store_of_the_highest_priority_and_comes_back_to_it() {
 
 #[test]
 fn a_follower_whose_connection_broke_may_lead_although_nothing_is_written() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     let better = other_than(leader);
     // Until the leader has stopped comparing the replicas.
@@ -472,7 +472,7 @@ fn a_follower_whose_connection_broke_may_lead_although_nothing_is_written() {
 
 #[test]
 fn a_follower_with_a_full_disk_waits_and_then_has_everything() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     let full = other_than(leader);
     world.fill_disk(full, true);
@@ -491,7 +491,7 @@ fn a_follower_with_a_full_disk_waits_and_then_has_everything() {
 
 #[test]
 fn a_leader_whose_disk_fills_up_acknowledges_nothing_and_is_replaced() {
-    let mut world = world();
+    let world = world();
     let full = world.elect();
     world.write(full, 1, 1);
     world.fill_disk(full, true);
@@ -514,7 +514,7 @@ fn a_leader_whose_disk_fills_up_acknowledges_nothing_and_is_replaced() {
 
 #[test]
 fn nodes_with_full_disks_resume_when_there_is_room() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     world.write(leader, 1, 1);
     for store in 1..=3 {
@@ -538,7 +538,7 @@ fn nodes_with_full_disks_resume_when_there_is_room() {
 
 #[test]
 fn a_leader_whose_disk_is_nearly_full_hands_over_to_one_with_room() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     // One of the others has no room either.
     let low = other_than(leader);
@@ -556,7 +556,7 @@ fn a_leader_whose_disk_is_nearly_full_hands_over_to_one_with_room() {
 
 #[test]
 fn a_leader_with_a_slow_disk_hands_over_to_one_with_a_fast_one() {
-    let mut world = world();
+    let world = world();
     let leader = world.elect();
     world.slow_disk(leader, 300);
     let writes = (0..500).take_while(|&value| {
@@ -584,7 +584,7 @@ fn a_leader_with_a_slow_disk_hands_over_to_one_with_a_fast_one() {
 
 #[test]
 fn on_a_slow_link_heartbeats_are_frequent_enough_to_keep_the_lease() {
-    let mut world = world();
+    let world = world();
     world.set_latency(50);
     let leader = world.elect();
     world.run_ms(2_000);
@@ -599,7 +599,7 @@ fn an_earlier_network_fault_does_not_slow_the_next_failover() {
     // Twice the simulation's election time-out, and a second round if the first is split.
     const FAILOVER_MS: u64 = 1_300;
     for seed in 0..20 {
-        let mut world = World::new(Options::new(seed));
+        let world = World::new(Options::new(seed));
         let leader = world.elect();
         let others: Vec<u64> = world
             .stores()

@@ -6,8 +6,9 @@ use std::ops::RangeInclusive;
 
 use state_machine::KeyState;
 use storage::proto::shard::shard_command::Action;
-use tests::sim::sharded::{CommitStep, MoveStep, ShardedWorld, Summary, swarm};
-use tests::sim::{Options, Outcome, Sabotage};
+use tests::sim::{
+    CommitStep, MoveStep, Options, Outcome, Sabotage, Summary, Topology, World, swarm,
+};
 
 use super::placement::five_stores_at_rest;
 use super::sabotage::{NOT_LINEARIZABLE, assert_noticed, assert_noticed_in};
@@ -32,8 +33,8 @@ fn options(seed: u64, sabotage: Sabotage) -> Options {
 }
 
 /// Three nodes and three Regions. The Root has these slots, and the others share the rest.
-fn world(seed: u64, sabotage: Sabotage, of_root: RangeInclusive<u32>) -> ShardedWorld {
-    let world = ShardedWorld::new(options(seed, sabotage));
+fn world(seed: u64, sabotage: Sabotage, of_root: RangeInclusive<u32>) -> World {
+    let world = World::with_keys(options(seed, sabotage));
     assert!(world.order(Action::TurnOn(1)));
     world.pin(of_root, ROOT);
     world.come_to_rest();
@@ -42,14 +43,14 @@ fn world(seed: u64, sabotage: Sabotage, of_root: RangeInclusive<u32>) -> Sharded
 }
 
 /// Five nodes with three replicas of each Region. The Root has no slots.
-fn placed(seed: u64, sabotage: Sabotage) -> ShardedWorld {
+fn placed(seed: u64, sabotage: Sabotage) -> World {
     let world = five_stores_at_rest(options(seed, sabotage), 5);
     world.until_keys_are(KeyState::Memory);
     world
 }
 
 /// Kills all replicas of these Regions, and lets the clients meet what comes back.
-fn lose(world: &ShardedWorld, regions: &[u64]) {
+fn lose(world: &World, regions: &[u64]) {
     for region in regions {
         world.kill_replicas(*region, usize::MAX);
     }
@@ -84,8 +85,8 @@ fn all_regions_lose_their_keys_at_every_step_of_a_move() {
 }
 
 /// One end of a move loses its keys right after `step`. The other end has a replica on a further node.
-fn lose_one_end(step: MoveStep, loses_source: bool, sabotage: Sabotage) {
-    let world = placed(step as u64, sabotage);
+fn lose_one_end(seed: u64, step: MoveStep, loses_source: bool, sabotage: Sabotage) {
+    let world = placed(seed, sabotage);
     let source = world.region_of(0);
     let shared_nodes = |region: &u64| {
         let stores = world.stores_with(*region).into_iter();
@@ -106,12 +107,14 @@ fn lose_one_end(step: MoveStep, loses_source: bool, sabotage: Sabotage) {
 
 #[test]
 fn the_source_loses_its_keys_at_every_step_of_a_move() {
-    (MoveStep::ALL.into_iter()).for_each(|step| lose_one_end(step, true, Sabotage::None));
+    (MoveStep::ALL.into_iter())
+        .for_each(|step| lose_one_end(step as u64, step, true, Sabotage::None));
 }
 
 #[test]
 fn the_target_loses_its_keys_at_every_step_of_a_move() {
-    (MoveStep::ALL.into_iter()).for_each(|step| lose_one_end(step, false, Sabotage::None));
+    (MoveStep::ALL.into_iter())
+        .for_each(|step| lose_one_end(step as u64, step, false, Sabotage::None));
 }
 
 /// Three times, the `count` first replicas of a Region crash right after a step of a transaction. The first of them is the coordinator.
@@ -171,7 +174,12 @@ fn other_regions_keep_their_keys_and_a_root_without_slots_keeps_its_state() {
 #[test]
 fn no_seed_breaks_a_promise() {
     let sum: Summary = (0..SEEDS)
-        .map(|seed| swarm::run_memory_only(seed, Sabotage::None))
+        .map(|seed| {
+            swarm::run(
+                [Topology::Sharded, Topology::Placed][seed as usize % 2],
+                Options::memory_only(seed),
+            )
+        })
         .sum();
     assert!(
         sum.acknowledged > SEEDS * 50 && sum.moved > SEEDS && sum.resets > SEEDS,
@@ -188,15 +196,25 @@ fn a_witness_that_skips_the_commit_of_a_move_is_noticed() {
 
 #[test]
 fn a_reset_that_aborts_a_held_move_is_noticed() {
-    assert_noticed_in(0..1, "a slot has no owner", |_| {
-        lose_one_end(MoveStep::Commit, false, Sabotage::AbortHeldMoveAtReset);
+    assert_noticed_in(0..6, "a slot has no owner", |seed| {
+        lose_one_end(
+            seed,
+            MoveStep::Commit,
+            false,
+            Sabotage::AbortHeldMoveAtReset,
+        );
     });
 }
 
 #[test]
 fn a_target_that_ignores_lost_chunks_is_noticed() {
     assert_noticed_in(0..1, OTHER_KEYS, |_| {
-        lose_one_end(MoveStep::Chunk, false, Sabotage::IgnoreLostChunks);
+        lose_one_end(
+            MoveStep::Chunk as u64,
+            MoveStep::Chunk,
+            false,
+            Sabotage::IgnoreLostChunks,
+        );
     });
 }
 
@@ -236,7 +254,7 @@ fn keep_functions(sabotage: Sabotage) {
     let world = world(0, sabotage, 0..=5_000);
     for _ in 0..3 {
         world.increment(0);
-        world.load_library();
+        world.keep_library();
         lose(&world, &[ROOT]);
         world.come_to_rest();
         world.until_keys_are(KeyState::Memory);
@@ -298,7 +316,7 @@ fn the_mode_ends_in_all_regions_when_one_node_runs_without_it() {
         world.start_load();
         for (is_on, state) in [(false, KeyState::Disk), (true, KeyState::Memory)] {
             world.set_memory_only(1, is_on);
-            world.stop(&[1]);
+            world.stop_all(&[1]);
             world.restart_all();
             world.until_keys_are(state);
         }
@@ -307,7 +325,7 @@ fn the_mode_ends_in_all_regions_when_one_node_runs_without_it() {
     assert_noticed(
         scenario,
         Sabotage::IgnoreModeOfRoot,
-        "not in time: the state of all keys",
+        "ms: the state of all keys",
     );
 }
 
@@ -317,7 +335,7 @@ fn a_clean_restart_of_all_nodes_keeps_the_keys() {
         let world = world(0, sabotage, 0..=5_000);
         world.start_load();
         world.run_ms(300);
-        world.stop(&[1, 2, 3]);
+        world.stop_all(&[1, 2, 3]);
         world.restart_all();
         assert_eq!(world.finish().resets, 0, "keys were lost");
     };

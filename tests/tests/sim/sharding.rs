@@ -7,8 +7,7 @@ use std::ops::RangeInclusive;
 use storage::engine::Durability;
 use storage::proto::shard::Empty;
 use storage::proto::shard::shard_command::Action;
-use tests::sim::sharded::{MoveStep, ShardedWorld, Summary, swarm};
-use tests::sim::{Options, Outcome, Sabotage};
+use tests::sim::{MoveStep, Options, Outcome, Sabotage, Summary, Topology, World, swarm};
 
 use super::sabotage::{COMMITTED_TWICE, NOT_LINEARIZABLE, assert_noticed, assert_noticed_in};
 
@@ -25,9 +24,14 @@ const MOVE_PATH: [u64; 5] = [1, 2, 1, 3, 2];
 
 const TWO_OWNERS: &str = "a slot has two owners";
 
+/// With an odd seed, logs are synced once a second.
+pub(super) fn half_unsynced(seed: u64) -> Options {
+    [Options::new, Options::unsynced][seed as usize % 2](seed)
+}
+
 /// Three nodes and three Regions. The Root has all slots.
-fn world(seed: u64, durability: Durability, sabotage: Sabotage) -> ShardedWorld {
-    let world = ShardedWorld::new(Options {
+fn world(seed: u64, durability: Durability, sabotage: Sabotage) -> World {
+    let world = World::with_keys(Options {
         durability,
         sabotage,
         ..Options::new(seed)
@@ -39,7 +43,7 @@ fn world(seed: u64, durability: Durability, sabotage: Sabotage) -> ShardedWorld 
 }
 
 /// For each step, runs a series of moves in which `fault` strikes right after that step. `fault` gets the source and the target.
-fn strike_every_step(durability: Durability, fault: impl Fn(&ShardedWorld, u64, u64)) {
+fn strike_every_step(durability: Durability, fault: impl Fn(&World, u64, u64)) {
     for (seed, step) in (0..).zip(MoveStep::ALL) {
         let world = world(seed, durability, Sabotage::None);
         for (nth, leg) in (seed..).zip(MOVE_PATH.windows(2)) {
@@ -60,8 +64,8 @@ fn strike_every_step(durability: Durability, fault: impl Fn(&ShardedWorld, u64, 
     }
 }
 
-fn crash_leader(world: &ShardedWorld, region: u64) {
-    world.crash(world.leader(region).expect("a leader"));
+fn crash_leader(world: &World, region: u64) {
+    world.crash(world.leader_of(region).expect("a leader"));
 }
 
 #[test]
@@ -89,7 +93,7 @@ fn all_stores_lose_their_unsynced_logs_at_every_step() {
 
 #[test]
 fn sharding_goes_off_and_on_with_new_regions() {
-    let world = ShardedWorld::new(Options::new(0));
+    let world = World::with_keys(Options::new(0));
     for order in [
         Action::TurnOn(1),
         Action::TurnOff(Empty {}),
@@ -106,7 +110,7 @@ fn sharding_goes_off_and_on_with_new_regions() {
     world.come_to_rest();
     assert_eq!(
         (1..7)
-            .filter(|region| world.leader(*region).is_some())
+            .filter(|region| world.leader_of(*region).is_some())
             .collect::<Vec<_>>(),
         [1, 4, 5]
     );
@@ -116,7 +120,7 @@ fn sharding_goes_off_and_on_with_new_regions() {
 #[test]
 fn no_seed_breaks_a_promise() {
     let sum: Summary = (0..SEEDS)
-        .map(|seed| swarm::run(seed, Sabotage::None))
+        .map(|seed| swarm::run(Topology::Sharded, half_unsynced(seed)))
         .sum();
     assert!(
         sum.acknowledged > SEEDS * 100 && sum.rerouted > SEEDS && sum.cuts > SEEDS,
@@ -138,12 +142,15 @@ fn no_seed_breaks_a_promise() {
 
 #[test]
 fn a_seed_repeats_its_run() {
-    assert_eq!(swarm::run(3, Sabotage::None), swarm::run(3, Sabotage::None));
+    assert_eq!(
+        swarm::run(Topology::Sharded, half_unsynced(3)),
+        swarm::run(Topology::Sharded, half_unsynced(3))
+    );
 }
 
 fn assert_swarm_notices(sabotage: Sabotage, expected: &str) {
     assert_noticed_in(0..60, expected, |seed| {
-        swarm::run(seed, sabotage);
+        swarm::run(Topology::Sharded, half_unsynced(seed).with(sabotage));
     });
 }
 

@@ -4,7 +4,7 @@ use tests::sim::{Client, Options, Outcome, World};
 
 /// Three nodes whose leader has committed a write.
 fn cluster(seed: u64) -> (World, u64) {
-    let mut world = World::new(Options::new(seed));
+    let world = World::new(Options::new(seed));
     let leader = world.elect();
     world.write(leader, 1, 1);
     world.run_ms(200);
@@ -14,7 +14,7 @@ fn cluster(seed: u64) -> (World, u64) {
 #[test]
 fn a_leader_whose_disk_hangs_transfers_leadership_and_answers_its_clients() {
     for seed in 0..10 {
-        let (mut world, old) = cluster(seed);
+        let (world, old) = cluster(seed);
         world.hang_disk(old, 20_000);
         let write = world.invoke(old, 1, Client::Write(2));
         world.run_until(1_000, "another leader", |world| {
@@ -36,7 +36,7 @@ fn a_leader_whose_disk_hangs_transfers_leadership_and_answers_its_clients() {
 
 #[test]
 fn a_leader_steps_down_if_the_disks_of_both_followers_hang() {
-    let (mut world, leader) = cluster(1);
+    let (world, leader) = cluster(1);
     for follower in (1..=3).filter(|it| *it != leader) {
         world.hang_disk(follower, 20_000);
     }
@@ -51,7 +51,7 @@ fn a_leader_steps_down_if_the_disks_of_both_followers_hang() {
 #[test]
 fn equally_slow_disks_cost_neither_the_leadership_nor_the_lease() {
     for ms in [100, 400, 1_200] {
-        let (mut world, leader) = cluster(ms);
+        let (world, leader) = cluster(ms);
         let term = world.term(leader);
         (1..=3).for_each(|store| world.slow_disk(store, ms));
         for step in 0..400 {
@@ -68,7 +68,7 @@ fn equally_slow_disks_cost_neither_the_leadership_nor_the_lease() {
 #[test]
 fn a_leader_is_elected_although_a_vote_takes_longer_than_the_election_timeout() {
     for seed in 0..10 {
-        let (mut world, old) = cluster(seed);
+        let (world, old) = cluster(seed);
         (1..=3).for_each(|store| world.slow_disk(store, 700));
         (2..12).for_each(|value| world.write(old, 1, value));
         world.kill(old);
@@ -80,7 +80,7 @@ fn a_leader_is_elected_although_a_vote_takes_longer_than_the_election_timeout() 
 #[test]
 fn followers_that_wait_for_cold_keys_slow_the_writes_only_if_the_majority_needs_them() {
     let writes_in_four_seconds = |lagging: usize| {
-        let (mut world, leader) = cluster(1);
+        let (world, leader) = cluster(1);
         for follower in (1..=3).filter(|it| *it != leader).take(lagging) {
             world.stall_reads(follower, 6_000);
         }
@@ -104,7 +104,7 @@ fn followers_that_wait_for_cold_keys_slow_the_writes_only_if_the_majority_needs_
 
 /// Three nodes whose leader has dropped the oldest entries from memory. Returns the leader, and the stopped follower that lacks them.
 fn with_lagging_follower(log_retention_bytes: u64) -> (World, u64, u64) {
-    let mut world = World::new(Options {
+    let world = World::new(Options {
         log_retention_bytes,
         ..Options::new(1)
     });
@@ -118,7 +118,7 @@ fn with_lagging_follower(log_retention_bytes: u64) -> (World, u64, u64) {
 
 #[test]
 fn a_leader_keeps_its_lease_while_it_reads_old_entries_for_a_follower() {
-    let (mut world, leader, lagging) = with_lagging_follower(1 << 30);
+    let (world, leader, lagging) = with_lagging_follower(1 << 30);
     let (term, behind) = (world.term(leader), world.applied(leader));
     world.run_ms(100);
     // Longer than an election timeout, but too short to count as a hang.
@@ -138,7 +138,7 @@ fn a_leader_keeps_its_lease_while_it_reads_old_entries_for_a_follower() {
 #[test]
 fn an_installation_survives_a_power_cut_at_each_of_its_writes() {
     for nth in 1..=5 {
-        let (mut world, leader, lagging) = with_lagging_follower(0);
+        let (world, leader, lagging) = with_lagging_follower(0);
         world.restart(lagging);
         world.slow_disk(lagging, 30);
         world.run_until(2_000, "a snapshot", |world| world.snapshots_sent() > 0);
@@ -152,7 +152,7 @@ fn an_installation_survives_a_power_cut_at_each_of_its_writes() {
 
 #[test]
 fn a_follower_that_installs_a_snapshot_follows_a_new_leader_meanwhile() {
-    let (mut world, old, lagging) = with_lagging_follower(0);
+    let (world, old, lagging) = with_lagging_follower(1_000);
     world.restart(lagging);
     world.stall_apply(lagging, 5_000);
     world.run_ms(1_000);
@@ -170,7 +170,7 @@ fn a_follower_that_installs_a_snapshot_follows_a_new_leader_meanwhile() {
 
 #[test]
 fn a_single_voter_waits_for_its_disk() {
-    let mut world = World::new(Options {
+    let world = World::new(Options {
         stores: 1,
         ..Options::new(1)
     });

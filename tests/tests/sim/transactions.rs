@@ -8,7 +8,7 @@ const LONG_MS: u64 = 3_000;
 const REGISTER: u8 = 1;
 
 /// Asks for an operation and waits for its outcome.
-fn ask(world: &mut World, store: u64, action: Client) -> (u64, Outcome) {
+fn ask(world: &World, store: u64, action: Client) -> (u64, Outcome) {
     let id = world.ask(store, REGISTER, action);
     world.run_until(LONG_MS, "an answer", |world| !world.is_waiting(id));
     (id, world.outcome(id).expect("it was answered"))
@@ -16,27 +16,27 @@ fn ask(world: &mut World, store: u64, action: Client) -> (u64, Outcome) {
 
 /// A client watches a register at a follower. Then the follower hears nothing, another client changes the register, `between` runs, and
 /// the first client's EXEC arrives. To the follower, nothing has changed.
-pub(super) fn swap_behind(options: Options, between: impl FnOnce(&mut World, u64, u64)) {
-    let mut world = World::new(options);
+pub(super) fn swap_behind(options: Options, between: impl FnOnce(&World, u64, u64)) {
+    let world = World::new(options);
     let leader = world.elect();
     let follower = leader % options.stores + 1;
     let other = follower % options.stores + 1;
     world.write(leader, REGISTER, 1);
     world.run_ms(200);
-    let (watch, watched) = ask(&mut world, follower, Client::Watch);
-    assert!(matches!(watched, Outcome::Watched(_)), "{watched:?}");
-    let (_, read) = ask(&mut world, follower, Client::Read);
+    let (watch, watched) = ask(&world, follower, Client::Watch);
+    assert!(matches!(watched, Outcome::Watched), "{watched:?}");
+    let (_, read) = ask(&world, follower, Client::Read);
     assert_eq!(read, Outcome::Value(Some(1)));
     world.hold(leader, follower);
     world.write(leader, REGISTER, 2);
-    between(&mut world, leader, other);
+    between(&world, leader, other);
     assert_eq!(world.peek(follower, REGISTER), Some(1));
     let swap = Client::Swap {
         watch,
         seen: Some(1),
         new: 3,
     };
-    let (_, outcome) = ask(&mut world, follower, swap);
+    let (_, outcome) = ask(&world, follower, swap);
     world.converge();
     world.assert_linearizable();
     assert_eq!(outcome, Outcome::Changed, "EXEC has missed the change");
@@ -87,11 +87,11 @@ fn a_snapshot_takes_the_place_of_what_was_watched() {
         log_retention_bytes: 0,
         ..Options::new(4)
     };
-    let mut world = World::new(options);
+    let world = World::new(options);
     let leader = world.elect();
     let follower = leader % 3 + 1;
     world.run_ms(200);
-    let (watch, _) = ask(&mut world, follower, Client::Watch);
+    let (watch, _) = ask(&world, follower, Client::Watch);
     world.isolate(follower);
     world.write(leader, REGISTER, 1);
     world.checkpoint(leader);
@@ -105,42 +105,7 @@ fn a_snapshot_takes_the_place_of_what_was_watched() {
         seen: None,
         new: 2,
     };
-    assert_eq!(ask(&mut world, follower, swap).1, Outcome::Changed);
+    assert_eq!(ask(&world, follower, swap).1, Outcome::Changed);
     world.converge();
     world.assert_linearizable();
-}
-
-#[test]
-fn transactions_and_scripts_wait_for_all_members() {
-    let options = Options {
-        executes: storage::level::FIRST,
-        ..Options::new(5)
-    };
-    let mut world = World::new(options);
-    let leader = world.elect();
-    let transfers = [false, true].map(|by_script| Client::Transfer {
-        to: 2,
-        amount: 5,
-        by_script,
-    });
-    assert_eq!(ask(&mut world, leader, Client::Watch).1, Outcome::Refused);
-    for transfer in transfers {
-        assert_eq!(ask(&mut world, leader, transfer).1, Outcome::Refused);
-    }
-    for store in 1..=3 {
-        world.crash(store);
-        world.install(store, storage::level::NEWEST);
-        world.restart(store);
-    }
-    world.run_until(LONG_MS, "the newest level", |world| {
-        (1..=3).all(|store| world.level(store) == storage::level::NEWEST)
-    });
-    let leader = world.elect();
-    for transfer in transfers {
-        let (_, outcome) = ask(&mut world, leader, transfer);
-        assert!(matches!(outcome, Outcome::Number(_)), "{outcome:?}");
-    }
-    assert_eq!(ask(&mut world, leader, Client::Audit).1, Outcome::Sum(0));
-    world.converge();
-    world.assert_accounts();
 }

@@ -18,7 +18,7 @@ use crate::queue::MpscQueue;
 
 /// The state that a node's apply workers share.
 #[derive(Default)]
-pub(crate) struct ApplyBudget {
+pub struct ApplyBudget {
     memory: StoreMemory,
     for_data: Mutex<MemoryBudget>,
     counted: Sum,
@@ -82,12 +82,18 @@ impl ApplyBudget {
 
 impl RegionBudget {
     /// Returns the memory that the data of all Regions may take. `counted_bytes` is this Region's current use.
-    pub(crate) fn data_bytes(&self, maxmemory_bytes: u64, counted_bytes: u64) -> u64 {
+    pub(crate) fn data_bytes(
+        &self,
+        maxmemory_bytes: u64,
+        counted_bytes: u64,
+        resident_bytes: impl FnOnce() -> Option<u64>,
+    ) -> u64 {
         self.counted.set(counted_bytes);
-        self.store
-            .for_data
-            .lock()
-            .check(maxmemory_bytes, self.store.counted.bytes())
+        self.store.for_data.lock().check(
+            maxmemory_bytes,
+            self.store.counted.bytes(),
+            resident_bytes,
+        )
     }
 
     /// Returns the memory that the data of all Regions of a cache may take, if the process is near `machine_bytes`.

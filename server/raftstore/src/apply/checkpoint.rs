@@ -8,14 +8,14 @@ use base::stats::{LatencyEvent, Stats};
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use keyspace::dataset::{Checkpoint, Cleanup, Garbage};
 use os::allocator;
-use storage::engine::{DeadPart, Engines};
+use storage::engine::{DeadPart, Engine, Engines};
 
 use crate::apply::ApplyMessage;
 use crate::fatal::fatal;
 use crate::queue::MpscQueue;
 
 /// A job of the checkpoint thread.
-pub(crate) enum CheckpointJob {
+pub enum CheckpointJob {
     /// Makes a frozen write set durable, by one sorted ingestion into the kv engine.
     Checkpoint(Checkpoint),
     /// Frees the objects that a flush left behind.
@@ -24,6 +24,32 @@ pub(crate) enum CheckpointJob {
     Cleanup(Cleanup),
     /// Reclaims disk space, if enough of the records on disk are dead.
     Reclaim(DeadPart),
+}
+
+impl CheckpointJob {
+    /// Runs the job once, and returns the message for the apply worker. After an error it can run again.
+    pub fn run(&mut self, kv: &dyn Engine, stats: &Stats) -> storage::Result<Option<ApplyMessage>> {
+        match self {
+            Self::Checkpoint(checkpoint) => {
+                let started = Instant::now();
+                let done = checkpoint.run(kv)?;
+                let elapsed = started.elapsed();
+                tracing::debug!(index = %checkpoint.index(), ?elapsed, "checkpoint");
+                metrics::histogram!("tinykv_checkpoint_seconds").record(elapsed);
+                stats.events.record(LatencyEvent::Checkpoint, elapsed);
+                return Ok(Some(ApplyMessage::CheckpointDone(done)));
+            }
+            Self::Cleanup(cleanup) => return Ok(Some(ApplyMessage::CleanupDone(cleanup.run(kv)?))),
+            Self::Garbage(garbage) => {
+                let objects = garbage.iter().map(Garbage::objects).sum();
+                free(std::mem::take(garbage));
+                stats.metrics.add("lazyfreed_objects", objects);
+                stats.objects_to_free.fetch_sub(objects, Ordering::Release);
+            }
+            Self::Reclaim(least) => kv.reclaim(*least),
+        }
+        Ok(None)
+    }
 }
 
 /// The interval between retries of a job while the disk is full.
@@ -38,42 +64,16 @@ pub(crate) fn run(
     stopping: Receiver<()>,
     stats: &Stats,
 ) {
-    for job in jobs {
-        let checkpoint = match job {
-            CheckpointJob::Checkpoint(checkpoint) => checkpoint,
-            CheckpointJob::Garbage(garbage) => {
-                let objects = garbage.iter().map(Garbage::objects).sum();
-                free(garbage);
-                stats.metrics.add("lazyfreed_objects", objects);
-                stats.objects_to_free.fetch_sub(objects, Ordering::Release);
-                continue;
-            }
-            CheckpointJob::Reclaim(least) => {
-                engines.kv.reclaim(least);
-                continue;
-            }
-            CheckpointJob::Cleanup(cleanup) => {
-                match with_room(&stopping, || cleanup.run(engines.kv.as_ref())) {
-                    Ok(Some(done)) => apply.push(ApplyMessage::CleanupDone(done)),
-                    Ok(None) => return,
-                    Err(error) => fatal("deleting obsolete records failed", &error),
-                }
-                continue;
-            }
-        };
-        let started = Instant::now();
-        match with_room(&stopping, || checkpoint.run(engines.kv.as_ref())) {
+    for mut job in jobs {
+        let is_checkpoint = matches!(job, CheckpointJob::Checkpoint(_));
+        match with_room(&stopping, || job.run(&*engines.kv, stats)) {
+            Ok(Some(message)) => message.into_iter().for_each(|it| apply.push(it)),
             Ok(None) => return,
-            Ok(Some(done)) => {
-                tracing::debug!(index = %checkpoint.index(), elapsed = ?started.elapsed(), "checkpoint");
-                metrics::histogram!("tinykv_checkpoint_seconds").record(started.elapsed());
-                stats
-                    .events
-                    .record(LatencyEvent::Checkpoint, started.elapsed());
-                apply.push(ApplyMessage::CheckpointDone(done));
-                allocator::collect_own();
-            }
-            Err(error) => fatal("a checkpoint failed", &error),
+            Err(error) if is_checkpoint => fatal("a checkpoint failed", &error),
+            Err(error) => fatal("deleting obsolete records failed", &error),
+        }
+        if is_checkpoint {
+            allocator::collect_own();
         }
     }
 }
@@ -82,7 +82,7 @@ pub(crate) fn run(
 /// change, and is kept.
 fn with_room<T>(
     stopping: &Receiver<()>,
-    job: impl Fn() -> storage::Result<T>,
+    mut job: impl FnMut() -> storage::Result<T>,
 ) -> storage::Result<Option<T>> {
     let mut waits = false;
     loop {

@@ -31,7 +31,7 @@ pub enum ApplyMessage {
 }
 
 /// A report of the apply worker.
-pub enum ApplyReport {
+pub(crate) enum ApplyReport {
     /// It has executed a task; `None` if the task was empty.
     Applied(Option<Applied>),
     /// It has executed the first entries of a task, and will continue it.
@@ -73,7 +73,7 @@ impl WorkerLink {
     }
 
     /// Passes a report to the driver.
-    pub fn report(&self, report: ApplyReport) {
+    pub(crate) fn report(&self, report: ApplyReport) {
         (self.report)(report);
     }
 

@@ -1,50 +1,38 @@
-//! A background thread that loads large collections when no client waits for them.
-
-use std::thread::JoinHandle;
+//! Loads large collections in the background, when no client waits for them.
 
 use keyspace::dataset::CollectionLoad;
 use state_machine::Machine;
 
-use crate::threads::spawn;
+use crate::apply::host::WorkerHost;
 
-/// Runs one background load at a time.
-#[derive(Default)]
-pub(crate) struct Loader {
-    thread: Option<JoinHandle<()>>,
+/// Loads `first`, and then the further collections that wait. Returns `None` if no thread can be started.
+pub(crate) fn begin<H: WorkerHost>(
+    host: &H,
+    machine: &Machine,
+    first: CollectionLoad,
+) -> Option<H::Background> {
+    let (own, id, mut next) = (machine.clone(), first.id(), Some(first));
+    let step = move || {
+        next = next.take().and_then(|it| load(&own, it));
+        next.is_some()
+    };
+    let started = host.spawn("loader", Box::new(step)).inspect_err(|error| {
+        machine.change().end_load(id);
+        tracing::debug!("cannot load a large collection, so it stays on disk: {error}");
+    });
+    started.ok()
 }
 
-impl Loader {
-    /// Whether the loader is free for a new load.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.thread.as_ref().is_none_or(JoinHandle::is_finished)
+/// Loads a collection, and returns the next one.
+fn load(machine: &Machine, load: CollectionLoad) -> Option<CollectionLoad> {
+    if let Err(error) = machine.load(load) {
+        // Commands can still read it from disk. If the disk is faulty, one of them will report that.
+        tracing::debug!("cannot load a large collection, so it stays on disk: {error}");
     }
-
-    /// Starts the thread with `load`.
-    pub(crate) fn begin(&mut self, machine: &Machine, load: CollectionLoad) {
-        let (own, id) = (machine.clone(), load.id());
-        match spawn("loader", move || run(&own, load)) {
-            Ok(thread) => self.thread = Some(thread),
-            Err(error) => {
-                machine.change().end_load(id);
-                tracing::debug!("cannot load a large collection, so it stays on disk: {error}");
-            }
-        }
-    }
-}
-
-/// Loads collections one after the other, until no more are waiting.
-fn run(machine: &Machine, first: CollectionLoad) {
-    let mut next = Some(first);
-    while let Some(load) = next {
-        if let Err(error) = machine.load(load) {
-            // Commands can still read it from disk. If the disk is faulty, one of them will report that.
-            tracing::debug!("cannot load a large collection, so it stays on disk: {error}");
-        }
-        let mut dataset = machine.change();
-        machine.note_cold(&dataset);
-        next = dataset.next_load().unwrap_or_else(|error| {
-            tracing::debug!("cannot load large collections, so they stay on disk: {error}");
-            None
-        });
-    }
+    let mut dataset = machine.change();
+    machine.note_cold(&dataset);
+    dataset.next_load().unwrap_or_else(|error| {
+        tracing::debug!("cannot load large collections, so they stay on disk: {error}");
+        None
+    })
 }

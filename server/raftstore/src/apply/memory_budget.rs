@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use os::allocator;
 use os::allocator::resident;
-use os::system;
 
 /// How often resident memory is checked. Longer than the allocator keeps free pages, or those pages would shrink the budget.
 const INTERVAL: Duration = Duration::from_millis(40);
@@ -56,7 +55,12 @@ impl MemoryBudget {
     }
 
     /// Updates and returns the budget. `counted_bytes` is the size of the data by its own count.
-    pub(crate) fn check(&mut self, maxmemory_bytes: u64, counted_bytes: u64) -> u64 {
+    pub(crate) fn check(
+        &mut self,
+        maxmemory_bytes: u64,
+        counted_bytes: u64,
+        resident_bytes: impl FnOnce() -> Option<u64>,
+    ) -> u64 {
         if self.checked.elapsed() < INTERVAL && maxmemory_bytes == self.maxmemory_bytes {
             return self.bytes;
         }
@@ -66,7 +70,7 @@ impl MemoryBudget {
             self.bytes = u64::MAX;
             return self.bytes;
         };
-        let Some(resident) = system::resident_bytes() else {
+        let Some(resident) = resident_bytes() else {
             return self.bytes;
         };
         if resident > target {

@@ -3,9 +3,10 @@
 pub(crate) mod budget;
 pub(crate) mod checkpoint;
 pub(crate) mod executor;
+pub(crate) mod host;
 pub(crate) mod idle;
 pub(crate) mod link;
-pub(crate) mod loader;
+mod loader;
 pub(crate) mod memory_budget;
 pub(crate) mod read_ahead;
 mod task;
@@ -17,9 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use crossbeam_channel::Sender;
 use keyspace::dataset::{CheckpointDone, Dataset, Garbage, Resource};
-use os::cpu::process_cpu;
 use os::{allocator, beat};
 use parking_lot::RwLock;
 use state_machine::{FULL_BYTES, Machine};
@@ -31,11 +30,11 @@ use storage::sum::SumShare;
 
 pub use self::task::{Applied, ApplyTask, Callback, CommittedEntry, Configuration, ReadCallback};
 pub(crate) use self::task::{bind_resp_term, membership_response};
-use crate::apply::budget::RegionBudget;
+use crate::apply::budget::{ApplyBudget, RegionBudget};
 use crate::apply::checkpoint::CheckpointJob;
+use crate::apply::host::{Background, WorkerHost};
 use crate::apply::idle::{IdleWatch, IdleWork};
 use crate::apply::link::{ApplyMessage, ApplyReport, WorkerLink};
-use crate::apply::loader::Loader;
 use crate::apply::read_ahead::ApplyReadAhead;
 use crate::apply::warm_up::WarmUp;
 use crate::config::StoreOptions;
@@ -79,12 +78,22 @@ const MOST_STUBS: u64 = 16 << 10;
 pub type OpenDataset =
     Arc<dyn Fn(Option<Box<dyn ValueSink>>) -> storage::Result<Dataset> + Send + Sync>;
 
-/// The worker's state; [`ApplyWorker::run`] is its thread.
-pub(crate) struct ApplyWorker {
+/// What a worker does after a [turn](ApplyWorker::turn). A message ends any sleep.
+pub enum AfterTurn {
+    /// It sleeps for this time.
+    Sleep(Duration),
+    /// It has had no work for long, and sleeps until the next [`beat::SLOW`].
+    Rest,
+    /// It ends.
+    Stop,
+}
+
+/// The apply worker of a Region. It gets its clock and its threads from the host.
+pub struct ApplyWorker<H: WorkerHost> {
+    host: H,
     machine: Machine,
     open: OpenDataset,
     link: WorkerLink,
-    checkpoints: Sender<CheckpointJob>,
     options: StoreOptions,
     /// Whether a checkpoint is under way.
     checkpointing: bool,
@@ -105,15 +114,18 @@ pub(crate) struct ApplyWorker {
     last_reclaim: Option<Instant>,
     purges: Purges,
     waiting: CheckpointWaiters,
-    warm_up: WarmUp,
+    warm_up: WarmUp<H>,
     /// When a cache last began to scan for keys that it lacks.
     last_load: Instant,
     budget: RegionBudget,
-    loader: Loader,
+    /// Loads large collections.
+    loader: Option<H::Background>,
     read_ahead: ApplyReadAhead,
     idle_watch: IdleWatch,
     /// Messages that wait until the current checkpoint is durable, because the next write set is already too large.
     delayed: VecDeque<ApplyMessage>,
+    /// When it or the driver last had work, and [`link::ApplyProgress::bytes`] then.
+    last_work: (Instant, usize),
 }
 
 /// Detects that moves have ended: no key was purged between two checks for dead records. Also paces those checks.
@@ -152,23 +164,27 @@ struct CheckpointWaiters {
     next_checkpoint: Vec<Box<dyn FnOnce(LogIndex) + Send>>,
 }
 
-impl ApplyWorker {
-    pub(crate) fn new(
+impl<H: WorkerHost> ApplyWorker<H> {
+    /// A worker that shares `budget` with the other workers of its node.
+    pub fn new(
+        host: H,
         machine: Machine,
         open: OpenDataset,
         link: WorkerLink,
-        checkpoints: Sender<CheckpointJob>,
         options: StoreOptions,
-        budget: RegionBudget,
+        budget: &Arc<ApplyBudget>,
         kv: Arc<dyn Engine>,
     ) -> Self {
-        let now = Instant::now();
+        let (now, budget) = (
+            host.now(),
+            budget.join(&machine, &link.inbox, &options.reserve),
+        );
         Self {
             warm_up: WarmUp::new(machine.clone()),
             machine,
             open,
             link,
-            checkpoints,
+            host,
             options,
             checkpointing: false,
             cleaning: false,
@@ -183,70 +199,93 @@ impl ApplyWorker {
             waiting: CheckpointWaiters::default(),
             last_load: now,
             budget,
-            loader: Loader::default(),
+            loader: None,
+            last_work: (now, 0),
             read_ahead: ApplyReadAhead::new(kv),
             idle_watch: IdleWatch::new(now),
             delayed: VecDeque::new(),
         }
     }
 
+    /// The worker's end of the link to its driver.
+    pub fn link(&self) -> &WorkerLink {
+        &self.link
+    }
+
+    /// The worker's thread.
     pub(crate) fn run(mut self) {
         let mut messages = Vec::new();
-        let (mut idle, mut worked_at, mut seen_bytes) = (Duration::ZERO, Instant::now(), 0);
         loop {
-            self.link.take(&mut messages, idle);
-            let waited = messages.is_empty();
-            for message in messages.iter().filter(|_| self.machine.may_be_cold()) {
-                if let ApplyMessage::Task(task) = message {
-                    self.read_ahead.add(task);
-                }
-            }
-            for message in messages.drain(..) {
-                if matches!(message, ApplyMessage::Stop) {
-                    return;
-                }
-                let began = self.warm_up.is_first_load().then(Instant::now);
-                self.receive(message);
-                // A node with a long backlog must still load the keys that it works on.
-                if self.upkeep_is_due() {
-                    self.upkeep_after(began.map_or(Duration::ZERO, |it| it.elapsed()));
-                }
-            }
-            self.release();
-            let fills = !self.replacing && self.machine.step_records(self.options.checkpoint_bytes);
-            self.owe();
-            self.maybe_checkpoint();
-            self.publish_is_behind();
-            self.reclaim_now_and_then();
-            // An idle worker does upkeep continuously, a slice at a time. A busy worker does a slice at intervals.
-            if waited || self.upkeep_is_due() {
-                self.upkeep();
-            }
-            // A message must not send the worker to sleep while upkeep is left. Occasional writes would then set its pace.
-            let busy = self.has_upkeep || fills;
-            // The driver executes small entries without notifying the worker.
-            let bytes = self.link.progress.bytes.load(Ordering::Relaxed);
-            if std::mem::replace(&mut seen_bytes, bytes) != bytes || busy || !waited {
-                worked_at = Instant::now();
-            }
-            idle = if busy {
-                Duration::ZERO
-            } else if self.warm_up.is_running() {
-                UPKEEP_INTERVAL
-            } else if worked_at.elapsed() < SLOW_POLL_AFTER || self.machine.may_be_cold() {
-                IDLE
-            } else {
-                beat::until_next(beat::SLOW)
+            let sleep = match self.turn(&mut messages) {
+                AfterTurn::Sleep(time) => time,
+                AfterTurn::Rest => beat::until_next(beat::SLOW),
+                AfterTurn::Stop => return,
             };
             allocator::collect_if_asked();
+            self.link.take(&mut messages, sleep);
         }
+    }
+
+    /// Handles all `messages`, and does the background work that is due.
+    pub fn turn(&mut self, messages: &mut Vec<ApplyMessage>) -> AfterTurn {
+        let waited = messages.is_empty();
+        for message in messages.iter().filter(|_| self.machine.may_be_cold()) {
+            if let ApplyMessage::Task(task) = message {
+                self.read_ahead.add(task);
+            }
+        }
+        for message in messages.drain(..) {
+            if matches!(message, ApplyMessage::Stop) {
+                return AfterTurn::Stop;
+            }
+            let began = self.warm_up.is_first_load().then(|| self.host.now());
+            self.receive(message);
+            // A node with a long backlog must still load the keys that it works on.
+            if self.upkeep_is_due() {
+                self.upkeep_after(began.map_or(Duration::ZERO, |it| self.since(it)));
+            }
+        }
+        self.release();
+        let fills = !self.replacing && self.machine.step_records(self.options.checkpoint_bytes);
+        self.owe();
+        self.maybe_checkpoint();
+        self.publish_is_behind();
+        self.reclaim_now_and_then();
+        // An idle worker does upkeep continuously, a slice at a time. A busy worker does a slice at intervals.
+        if waited || self.upkeep_is_due() {
+            self.upkeep();
+        }
+        // A message must not send the worker to sleep while upkeep is left. Occasional writes would then set its pace.
+        let busy = self.has_upkeep || fills;
+        // The driver executes small entries without notifying the worker.
+        let bytes = self.link.progress.bytes.load(Ordering::Relaxed);
+        if self.last_work.1 != bytes || busy || !waited {
+            self.last_work = (self.host.now(), bytes);
+        }
+        if busy {
+            AfterTurn::Sleep(Duration::ZERO)
+        } else if self.warm_up.is_running() {
+            AfterTurn::Sleep(UPKEEP_INTERVAL)
+        } else if self.since(self.last_work.0) < SLOW_POLL_AFTER || self.machine.may_be_cold() {
+            AfterTurn::Sleep(IDLE)
+        } else {
+            AfterTurn::Rest
+        }
+    }
+
+    fn since(&self, earlier: Instant) -> Duration {
+        self.host.now() - earlier
+    }
+
+    fn is_loader_idle(&self) -> bool {
+        !self.loader.as_ref().is_some_and(Background::is_running)
     }
 
     /// True once every [`UPKEEP_INTERVAL`]: a busy node must load and drop objects too.
     fn upkeep_is_due(&mut self) -> bool {
-        let due = self.last_upkeep.elapsed() >= UPKEEP_INTERVAL;
+        let due = self.since(self.last_upkeep) >= UPKEEP_INTERVAL;
         if due {
-            self.last_upkeep = Instant::now();
+            self.last_upkeep = self.host.now();
         }
         due
     }
@@ -262,11 +301,12 @@ impl ApplyWorker {
 
     /// Executes no entries while keys are loaded, for at most `longest`. Upkeep goes on, because it sets the memory budget.
     fn wait_for_warm_up(&mut self, longest: Duration) {
-        let began = Instant::now();
+        let began = self.host.now();
         while self.warm_up.is_running()
-            && let Some(left) = longest.checked_sub(began.elapsed())
+            && let left = longest.saturating_sub(self.since(began))
+            && !left.is_zero()
         {
-            std::thread::sleep(left.min(UPKEEP_INTERVAL));
+            self.warm_up.wait(left.min(UPKEEP_INTERVAL));
             if self.upkeep_is_due() {
                 self.upkeep();
             }
@@ -336,8 +376,8 @@ impl ApplyWorker {
         let before = machine.reserved_bytes();
         let has_room = || machine.reserved_bytes().wrapping_sub(before) < FULL_BYTES;
         let goes_on = |index| has_room() && !self.read_ahead.is_due(machine, index);
-        let applied = task
-            .execute_while(machine, goes_on)
+        let applied = (self.host)
+            .execute(&mut task, machine, goes_on)
             .unwrap_or_else(|error| fatal("cannot apply a committed entry", &error));
         if let Some(applied) = applied {
             self.read_ahead.on_applied(applied.index);
@@ -411,11 +451,11 @@ impl ApplyWorker {
                 dataset.capacity().fatal_bytes(),
             )
         };
-        let budget = self.budget.data_bytes(limit, counted);
+        let budget = (self.budget).data_bytes(limit, counted, || self.host.resident_bytes());
         let cache_budget = machine_bytes.and_then(|bytes| self.budget.cache_bytes(bytes));
-        let reloads = lacks_some && self.last_load.elapsed() >= RELOAD_INTERVAL;
+        let reloads = lacks_some && self.since(self.last_load) >= RELOAD_INTERVAL;
         if reloads {
-            self.last_load = Instant::now();
+            self.last_load = self.host.now();
         }
         let is_disk_slow = self.machine.stats().disk_reads.are_slow();
         let mut dataset = self.machine.change();
@@ -444,16 +484,16 @@ impl ApplyWorker {
         // Start no background job while a snapshot waits for the engine, or is being installed.
         let may_work = self.waiting.install.is_none() && !self.replacing;
         let cleanup = may_work.then(|| dataset.next_cleanup()).flatten();
-        let load = match (may_work && self.loader.is_idle()).then(|| dataset.next_load()) {
+        let load = match (may_work && self.is_loader_idle()).then(|| dataset.next_load()) {
             Some(Ok(load)) => load,
             Some(Err(error)) => fatal("cannot read the kv engine", &error),
             None => None,
         };
         if may_work && (self.warm_up.is_first_load() || lacks_some) {
-            self.warm_up.resume(&dataset);
+            self.warm_up.resume(&self.host, &dataset);
         }
         // Under the lock, so that the thread cannot end between the count and the check.
-        let loads_collections = load.is_some() || !self.loader.is_idle();
+        let loads_collections = load.is_some() || !self.is_loader_idle();
         if may_work {
             self.warm_up
                 .report(dataset.cold_key_count(), loads_collections);
@@ -465,38 +505,32 @@ impl ApplyWorker {
             self.dataset().read().report_memory();
         }
         if let Some(load) = load {
-            self.loader.begin(&self.machine, load);
+            self.loader = loader::begin(&self.host, &self.machine, load);
         }
         if let Some(cleanup) = cleanup {
             self.cleaning = true;
-            self.hand_over(CheckpointJob::Cleanup(cleanup));
+            self.host.hand_over(CheckpointJob::Cleanup(cleanup));
         }
         if !garbage.is_empty() {
-            self.hand_over(CheckpointJob::Garbage(garbage));
+            self.host.hand_over(CheckpointJob::Garbage(garbage));
         }
         self.has_upkeep = busy;
     }
 
-    fn hand_over(&self, job: CheckpointJob) {
-        if self.checkpoints.send(job).is_err() {
-            tracing::debug!("the checkpoint thread has stopped");
-        }
-    }
-
     /// Asks the checkpoint thread to reclaim the space of dead records.
     fn reclaim(&mut self, least: DeadPart) {
-        self.last_reclaim = Some(Instant::now());
-        self.hand_over(CheckpointJob::Reclaim(least));
+        self.last_reclaim = Some(self.host.now());
+        self.host.hand_over(CheckpointJob::Reclaim(least));
     }
 
     fn reclaim_now_and_then(&mut self) {
-        let due = |last: Instant| last.elapsed() >= RECLAIM_INTERVAL;
+        let due = |last: Instant| self.since(last) >= RECLAIM_INTERVAL;
         if self.last_reclaim.is_none_or(due) {
             let (purge, checkpoint) = {
                 let dataset = self.dataset().read();
                 (dataset.last_purge(), dataset.checkpoint_index())
             };
-            self.last_reclaim = Some(Instant::now());
+            self.last_reclaim = Some(self.host.now());
             if self.purges.is_due(checkpoint) {
                 let least = self.purges.check(purge, checkpoint);
                 self.reclaim(least);
@@ -531,7 +565,7 @@ impl ApplyWorker {
         if is_urgent {
             interval = interval.min(URGENT_INTERVAL);
         }
-        let now = Instant::now();
+        let now = self.host.now();
         let aged = changed && now.duration_since(self.last_checkpoint) >= interval;
         let applied_bytes = self.link.progress.bytes.load(Ordering::Relaxed);
         self.budget.applied.set(applied_bytes as u64);
@@ -542,7 +576,7 @@ impl ApplyWorker {
         let long = fills(&self.budget.applied, applied_bytes);
         let idle_work = self.idle_watch.check(
             now,
-            process_cpu,
+            || self.host.cpu_time(),
             of_all(&self.budget.applied),
             of_all(&self.budget.changed),
             limit,
@@ -578,7 +612,7 @@ impl ApplyWorker {
         match frozen {
             Some(checkpoint) => {
                 self.checkpointing = true;
-                self.hand_over(CheckpointJob::Checkpoint(checkpoint));
+                self.host.hand_over(CheckpointJob::Checkpoint(checkpoint));
             }
             None => self.answer_checkpoint(),
         }
@@ -601,7 +635,7 @@ impl ApplyWorker {
             )
         });
         self.checkpointing = false;
-        self.last_checkpoint = Instant::now();
+        self.last_checkpoint = self.host.now();
         self.idle_watch.go_on(self.last_checkpoint);
         // On a full disk, writers wait for the space of what was deleted.
         if flushed || self.options.reserve.headroom_bytes() == 0 {
@@ -676,18 +710,19 @@ mod tests {
     use storage::proto::command::{RaftCmdRequest, Request};
 
     use super::*;
-    use crate::apply::budget::ApplyBudget;
     use state_machine::framing;
 
     /// Returns a worker with unsaved changes, and the receiver of its checkpoint jobs.
-    fn worker(store: &Arc<ApplyBudget>) -> (ApplyWorker, Receiver<CheckpointJob>) {
+    fn worker(
+        store: &Arc<ApplyBudget>,
+    ) -> (ApplyWorker<host::ThreadHost>, Receiver<CheckpointJob>) {
         worker_on(MemoryEngine::new(), store)
     }
 
     fn worker_on(
         engine: Arc<MemoryEngine>,
         store: &Arc<ApplyBudget>,
-    ) -> (ApplyWorker, Receiver<CheckpointJob>) {
+    ) -> (ApplyWorker<host::ThreadHost>, Receiver<CheckpointJob>) {
         let open: OpenDataset = Arc::new(move |_| {
             Dataset::open(FIRST_REGION, engine.clone(), DatasetOptions::default())
         });
@@ -713,7 +748,6 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let reserve = Reserve::open(dir.path()).expect("there is some space");
         let link = WorkerLink::new(drop);
-        let budget = store.join(&machine, &link.inbox, &reserve);
         let options = StoreOptions {
             reserve: Arc::new(reserve),
             checkpoint_bytes: 1,
@@ -721,13 +755,17 @@ mod tests {
             log_pin: None,
             active_expire: Arc::default(),
         };
-        let kv = MemoryEngine::new();
-        let worker = ApplyWorker::new(machine, open, link, checkpoints, options, budget, kv);
+        let (kv, region) = (MemoryEngine::new(), FIRST_REGION);
+        let host = host::ThreadHost {
+            region,
+            checkpoints,
+        };
+        let worker = ApplyWorker::new(host, machine, open, link, options, store, kv);
         (worker, jobs)
     }
 
     /// Returns a worker that has just started, with this many keys on disk only.
-    fn restarted_worker(keys: u64) -> ApplyWorker {
+    fn restarted_worker(keys: u64) -> ApplyWorker<host::ThreadHost> {
         let engine = MemoryEngine::new();
         let opened = Dataset::open(FIRST_REGION, engine.clone(), DatasetOptions::default());
         let mut dataset = opened.expect("an empty data set");
@@ -742,7 +780,7 @@ mod tests {
         worker_on(engine, &Arc::default()).0
     }
 
-    fn keys_to_load(worker: &ApplyWorker) -> u64 {
+    fn keys_to_load(worker: &ApplyWorker<host::ThreadHost>) -> u64 {
         worker.machine.stats().keys_to_load.load(Ordering::Relaxed)
     }
 

@@ -6,15 +6,15 @@
 use std::num::NonZero;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
-use std::thread::{JoinHandle, available_parallelism};
+use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 use keyspace::dataset::{Dataset, LoadBatch};
 use state_machine::Machine;
 
+use crate::apply::host::{Background, WorkerHost};
 use crate::fatal::fatal;
-use crate::threads::spawn_for;
 
 /// The most keys of a batch. Commands wait while they are inserted, for a fraction of a millisecond.
 const BATCH_KEYS: usize = 512;
@@ -28,9 +28,9 @@ static DECODING: LazyLock<(Sender<()>, Receiver<()>)> =
     LazyLock::new(|| bounded(available_parallelism().map_or(1, NonZero::get).div_ceil(2)));
 
 /// Runs the thread, and reports its progress.
-pub(crate) struct WarmUp {
+pub(crate) struct WarmUp<H: WorkerHost> {
     machine: Machine,
-    thread: Option<JoinHandle<()>>,
+    thread: Option<H::Background>,
     stop: Arc<AtomicBool>,
     /// `Some` during the load that follows a start or a snapshot. A cache may load further keys later.
     first_load: Option<Progress>,
@@ -44,7 +44,7 @@ struct Progress {
     reported: Option<Instant>,
 }
 
-impl WarmUp {
+impl<H: WorkerHost> WarmUp<H> {
     pub(crate) fn new(machine: Machine) -> Self {
         let mut warm_up = Self {
             machine,
@@ -74,21 +74,28 @@ impl WarmUp {
     }
 
     pub(crate) fn is_running(&self) -> bool {
-        self.thread.as_ref().is_some_and(|it| !it.is_finished())
+        self.thread.as_ref().is_some_and(Background::is_running)
+    }
+
+    /// Lets the thread work for `time`.
+    pub(crate) fn wait(&self, time: Duration) {
+        self.thread.iter().for_each(|it| it.wait(time));
     }
 
     /// Starts the thread, if `dataset` has keys for it.
-    pub(crate) fn resume(&mut self, dataset: &Dataset) {
+    pub(crate) fn resume(&mut self, host: &H, dataset: &Dataset) {
         if self.is_running() || !dataset.is_warming_up() {
             return;
         }
         self.stop = Arc::default();
         let (machine, stop) = (self.machine.clone(), Arc::clone(&self.stop));
-        let started = spawn_for(dataset.region(), "warm-up", move || {
-            if let Err(error) = run(&machine, &stop) {
-                fatal("cannot read the kv engine", &error);
-            }
-        });
+        let mut batch = None;
+        let step = move || {
+            let stepped = step(&machine, &stop, &mut batch);
+            stepped.unwrap_or_else(|error| fatal("cannot read the kv engine", &error));
+            batch.is_some()
+        };
+        let started = host.spawn("warm-up", Box::new(step));
         self.thread = started
             .inspect_err(|error| tracing::warn!("cannot load the keys into memory: {error}"))
             .ok();
@@ -97,9 +104,7 @@ impl WarmUp {
     /// Ends the thread after its present batch. The caller must not hold the Region's lock.
     pub(crate) fn pause(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        if self.thread.take().is_some_and(|it| it.join().is_err()) {
-            tracing::error!("the thread that loads the keys panicked");
-        }
+        self.thread.take().into_iter().for_each(Background::join);
     }
 
     /// Updates INFO and the log. The first load ends when the thread has ended, unless large collections are still loaded.
@@ -134,7 +139,7 @@ impl WarmUp {
     }
 }
 
-impl Drop for WarmUp {
+impl<H: WorkerHost> Drop for WarmUp<H> {
     fn drop(&mut self) {
         // The thread would keep the engine open.
         self.pause();
@@ -142,21 +147,22 @@ impl Drop for WarmUp {
     }
 }
 
-/// Loads batches until none is left, or memory is full.
-fn run(machine: &Machine, stop: &AtomicBool) -> storage::Result<()> {
-    let mut next = machine.change().next_batch(BATCH_KEYS)?;
-    while let Some(mut batch) = next {
-        read(machine, &mut batch)?;
-        let mut dataset = machine.change();
-        dataset.install_batch(&mut batch)?;
+/// Loads the batch in `next`, if any. Puts the following one there, unless none is left or memory is full.
+fn step(machine: &Machine, stop: &AtomicBool, next: &mut Option<LoadBatch>) -> storage::Result<()> {
+    next.iter_mut().try_for_each(|batch| read(machine, batch))?;
+    let mut dataset = machine.change();
+    // It is dropped after the lock is released.
+    let mut loaded = next.take();
+    if let Some(batch) = &mut loaded {
+        dataset.install_batch(batch)?;
         machine.note_cold(&dataset);
         // The other Regions load into the same memory.
         dataset.report_memory();
-        next = match stop.load(Ordering::Relaxed) {
-            true => None,
-            false => dataset.next_batch(BATCH_KEYS)?,
-        };
     }
+    if !stop.load(Ordering::Relaxed) {
+        *next = dataset.next_batch(BATCH_KEYS)?;
+    }
+    drop(dataset);
     Ok(())
 }
 

@@ -28,6 +28,7 @@ use storage::proto::command::{RaftMessage, SnapshotArrival};
 use storage::snapshot::SnapshotSource;
 
 use crate::apply::budget::ApplyBudget;
+use crate::apply::host::ThreadHost;
 use crate::apply::link::ApplyMessage;
 use crate::apply::{ApplyWorker, OpenDataset, checkpoint};
 use crate::config::{PeerConfig, StoreOptions};
@@ -137,15 +138,17 @@ impl StoreThread {
         };
         let (checkpoints, jobs) = unbounded();
         let (to_worker, stats) = (Arc::clone(&links.worker.inbox), Arc::clone(machine.stats()));
-        let budget = self.budget.join(&machine, &to_worker, &options.reserve);
         let kv = Arc::clone(&engines.kv);
         let worker = ApplyWorker::new(
+            ThreadHost {
+                region,
+                checkpoints,
+            },
             machine,
             open,
             links.worker,
-            checkpoints,
             options,
-            budget,
+            &self.budget,
             kv,
         );
         let started = spawn_for(region, "apply", move || worker.run()).and_then(|worker| {

@@ -99,7 +99,8 @@ impl Node {
                 log_retention_bytes: 0,
                 priority: Default::default(),
                 limits: Default::default(),
-                executes: level::NEWEST,
+                // Nothing executes the entries, so the level never rises.
+                executes: level::FIRST,
                 upgrade_hold: Default::default(),
                 identity: Default::default(),
                 memory_only: false,

@@ -21,8 +21,9 @@ use node::route::sender::{
     SentRequest,
 };
 use node::route::split::{BatchSplit, SplitAction};
-use raftstore::Status;
+use raftstore::{Barrier, Status};
 use state_machine::Call;
+use state_machine::Outcome;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::shard::Owner;
@@ -30,14 +31,11 @@ use storage::shard::Owners;
 use tokio::sync::oneshot;
 use transport::ForwardError;
 
+use super::Sabotage;
+use super::follower_reads::{LONGEST_WAIT, await_entry};
+use super::route::{HOLD, Sender, SimRoute, reported};
 use super::serve;
 use super::store::Store;
-use crate::sim::Sabotage;
-use crate::sim::follower_reads::{LONGEST_WAIT, await_entry};
-use crate::sim::route::{HOLD, Sender, SimRoute, reported};
-
-/// A connection is given up after this silence. It is short, so that late requests arrive after it.
-const SILENCE: Duration = Duration::from_millis(200);
 
 impl NodeView for Store {
     type Route = SimRoute;
@@ -263,8 +261,12 @@ impl Store {
         let leader = route.leader().filter(|it| is_tried && *it != self.id)?;
         let (region, sabotage) = (route.region(), self.scene.options.sabotage);
         let question = self.call(leader, async move |leader| {
-            let now_ns = leader.now().monotonic_ns;
-            leader.inspect(region, |it| it.read_index(now_ns, sabotage))?
+            let is_careless = sabotage == Sabotage::ReadIndexWithoutLease;
+            leader.leads(region).then_some(())?;
+            if !leader.has_lease(region) && !is_careless {
+                leader.pass(Barrier::Visible, region).await.ok()?;
+            }
+            Some(leader.machine(region)?.last_begun())
         });
         let at = tokio::select! {
             biased;
@@ -291,7 +293,7 @@ impl Store {
     ) -> RouteResult {
         let (region, leader) = (attempt.sent.route.region(), attempt.sent.leader);
         // The link of a blocked client may break at any time, without the leader noticing.
-        let limit = released_ns.map_or(SILENCE, |_| {
+        let limit = released_ns.map_or(self.silence(), |_| {
             Duration::from_millis(self.scene.any(20..1_000))
         });
         let on_the_way = Rc::new(());
@@ -344,7 +346,10 @@ impl Store {
             let event = tokio::select! {
                 biased;
                 answer = &mut answer, if listen.answer => ForwardEvent::Answer(answer),
-                outcome = attempt.next_outcome(), if listen.own_log => ForwardEvent::Outcome(outcome),
+                outcome = attempt.next_outcome(), if listen.own_log => ForwardEvent::Outcome(match outcome {
+                    Outcome::Unknown if self.breaks(Sabotage::KeepPendingRequests) => Outcome::Lost,
+                    outcome => outcome,
+                }),
                 () = self.until(is_replaced), if listen.successor => ForwardEvent::Successor,
                 () = tasks.sleep_until(released_ns), if listen.release => ForwardEvent::Released,
                 () = &mut renewal, if listen.renewal => ForwardEvent::Renewal,
@@ -412,13 +417,19 @@ impl Store {
         self.scene.tasks.sleep(delay).await;
     }
 
+    /// A connection is given up after this silence. Under load it is short, so that late requests arrive after it.
+    fn silence(&self) -> Duration {
+        let is_short = self.scene.options.may_shard || self.scene.has_load.get();
+        Duration::from_millis(if is_short { 200 } else { 1_000 })
+    }
+
     /// Runs `work` in another node's process. The question or the answer may be late, or lost.
     pub(super) async fn call<F: Future + 'static>(
         &self,
         to: StoreId,
         work: impl FnOnce(Rc<Self>) -> F + 'static,
     ) -> Result<F::Output, ForwardError> {
-        self.call_within(SILENCE, to, work).await
+        self.call_within(self.silence(), to, work).await
     }
 
     async fn call_within<F: Future + 'static>(
@@ -430,7 +441,9 @@ impl Store {
         let (scene, from) = (&self.scene, self.id);
         let other = scene
             .store(to)
-            .filter(|_| !scene.network.borrow().is_cut(from, to))
+            .filter(|it| {
+                !scene.network.borrow().is_cut(from, to) && it.is_foreign() == self.is_foreign()
+            })
             .ok_or(ForwardError::NotSent)?;
         let done = other.spawn(async move |other| {
             other.scene.travel(from, to).await?;

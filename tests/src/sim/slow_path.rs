@@ -13,14 +13,14 @@ use state_machine::Machine;
 use storage::ids::{DbIndex, RegionId};
 use storage::proto::command::{RaftCmdResponse, Request};
 
+use super::node::limits;
 use super::scene::Scene;
 use super::store::Store;
-use crate::sim::node::limits;
 
 impl Scene {
     /// Whether disks are slow, moves slow their writers, and clients use large sets.
     pub(super) fn has_slow_work(&self) -> bool {
-        self.options.seed % 3 == 2
+        self.options.may_shard && self.options.seed % 3 == 2
     }
 }
 

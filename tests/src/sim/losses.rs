@@ -9,9 +9,9 @@ use storage::ids::RegionId;
 use storage::proto::shard::Move;
 use storage::shard::{Slots, slot_of};
 
+use super::accounts::account;
+use super::client::key_name;
 use super::scene::Scene;
-use crate::sim::accounts::account;
-use crate::sim::client::key_name;
 
 /// The losses so far, and the functions that must survive them.
 #[derive(Default)]

@@ -1,31 +1,40 @@
 //! The state that all nodes share: time, randomness, the network, their machines, and the checkers' records.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::iter::repeat_n;
 use std::ops::Range;
 use std::rc::Rc;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use rand::{RngExt as _, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use storage::ids::{SLOT_COUNT, StoreId};
+use storage::engine::Durability;
+use storage::engine::reserve::Reserve;
+use storage::ids::{RegionId, SLOT_COUNT, StoreId};
+use storage::level;
+use storage::proto::command::RaftMessage;
+use storage::proto::raft::MessageType;
 
+use super::Options;
+use super::Summary;
 use super::cache::Cache;
-use super::checks::{Record, Summary};
+use super::checks::Record;
+use super::client::History;
+use super::injected::break_message;
 use super::jobs::Jobs;
 use super::losses::Losses;
 use super::meter::Meter;
+use super::network::Network;
+use super::node::{End, Node};
 use super::placed::Placing;
+use super::snapshots::Transfers;
 use super::store::Store;
-use super::tasks::Tasks;
+use super::tasks::{Process, Tasks};
 use super::transactions::Histories;
-use crate::sim::Options;
-use crate::sim::client::History;
-use crate::sim::network::{Network, NetworkFaults};
-use crate::sim::node::Node;
-use crate::sim::power::End;
 
-/// The environment in which all nodes of a sharded world run.
+/// The environment in which all nodes of a world run.
 pub(super) struct Scene {
     pub(super) options: Options,
     /// `None` in a world without placement and without membership changes.
@@ -37,6 +46,14 @@ pub(super) struct Scene {
     pub(super) tasks: Tasks,
     pub(super) network: RefCell<Network>,
     pub(super) snapshots: tempfile::TempDir,
+    pub(super) reserve: Arc<Reserve>,
+    pub(super) transfers: RefCell<Transfers>,
+    /// Messages on links that are held, in order.
+    pub(super) held: RefCell<VecDeque<RaftMessage>>,
+    /// The owner of the tasks that outlive any node.
+    pub(super) outside: Rc<Process>,
+    /// The instant that stands for the simulated time 0.
+    pub(super) began: Instant,
     pub(super) history: RefCell<History>,
     pub(super) jobs: RefCell<Jobs>,
     pub(super) histories: Histories,
@@ -61,20 +78,26 @@ pub(super) struct Scene {
     last_store: Cell<u64>,
     /// The running nodes.
     stores: RefCell<BTreeMap<StoreId, Rc<Store>>>,
-    rng: RefCell<ChaCha8Rng>,
+    pub(super) rng: RefCell<ChaCha8Rng>,
 }
 
 impl Scene {
     /// Creates the initial members with empty disks. Nothing runs yet.
     pub(super) fn new(options: Options, placing: Option<Placing>) -> Self {
+        let snapshots = tempfile::tempdir().expect("a temporary directory");
         let scene = Self {
             options,
             placing,
             cache: None,
             replicas: placing.map_or(0, |it| it.replicas).into(),
             tasks: Tasks::default(),
-            network: Network::new(NetworkFaults::RELIABLE).into(),
-            snapshots: tempfile::tempdir().expect("a temporary directory"),
+            network: Network::new(options.faults).into(),
+            reserve: Arc::new(Reserve::open_empty(snapshots.path()).expect("the directory works")),
+            snapshots,
+            transfers: RefCell::default(),
+            held: RefCell::default(),
+            outside: Rc::default(),
+            began: Instant::now(),
             history: RefCell::default(),
             jobs: RefCell::default(),
             histories: Histories::default(),
@@ -98,11 +121,6 @@ impl Scene {
             scene.add_node(initial_members.clone());
         }
         scene
-    }
-
-    /// Whether wall clocks are right. In other worlds they are seconds apart, and a clock that is ahead lets keys expire early.
-    pub(super) fn has_right_clocks(&self) -> bool {
-        self.options.seed % 4 < 2
     }
 
     pub(super) fn any(&self, range: Range<u64>) -> u64 {
@@ -134,23 +152,23 @@ impl Scene {
     pub(super) fn add_node(&self, initial_members: Vec<StoreId>) -> StoreId {
         self.last_store.set(self.last_store.get() + 1);
         let id = StoreId(self.last_store.get());
+        let joins = initial_members.is_empty();
         let mut node = Node::new(
             id,
             initial_members,
-            self.options.log_retention_bytes,
-            self.options.durability,
+            &self.options,
             &mut self.rng.borrow_mut(),
         );
-        (node.executes, node.memory_only) = (self.options.executes, self.options.memory_only);
-        if self.has_right_clocks() {
-            node.clock.wall_offset_ms = 0;
+        if joins {
+            // A cluster refuses a node that does not know the level in force.
+            node.executes = level::NEWEST;
         }
         self.nodes.borrow_mut().insert(id, Rc::new(node.into()));
         id
     }
 
     /// Stops a node permanently.
-    pub(super) fn remove_node(&self, id: StoreId) {
+    pub(super) fn remove_node(self: &Rc<Self>, id: StoreId) {
         self.end(id, &End::Killed);
         self.nodes.borrow_mut().remove(&id);
     }
@@ -178,29 +196,115 @@ impl Scene {
         Some(())
     }
 
+    /// Sends a Raft message. Any process of its addressee may get it.
+    pub(super) fn post(self: &Rc<Self>, from: StoreId, mut message: RaftMessage) {
+        let to = addressee(&message);
+        break_message(&mut message, self.options.sabotage);
+        if self.network.borrow().is_held(from, to) {
+            return self.held.borrow_mut().push_back(message);
+        }
+        self.meter.count(from, to, &message);
+        let append =
+            (message.message.as_ref()).filter(|it| it.msg_type() == MessageType::MsgAppend);
+        let bytes = append.map(|it| it.entries.iter().map(|entry| entry.data.len() as u64).sum());
+        let queued = bytes
+            .and_then(|it| (self.network.borrow_mut()).queue(from, to, it, self.tasks.time_ns()));
+        let delays = match queued {
+            Some(delay_ns) => vec![Duration::from_nanos(delay_ns)],
+            None => self.delays(from, to).collect(),
+        };
+        for (delay, message) in delays.iter().zip(repeat_n(message, delays.len())) {
+            let scene = Rc::clone(self);
+            self.tasks.after(*delay, move || scene.deliver(message));
+        }
+    }
+
+    /// A message waits in its socket while the process stands still.
+    pub(super) fn deliver(self: &Rc<Self>, message: RaftMessage) {
+        let Some(to) = self.store(addressee(&message)) else {
+            return;
+        };
+        let left_ns = to
+            .process
+            .paused_until_ns
+            .get()
+            .saturating_sub(self.tasks.time_ns());
+        if left_ns == 0 {
+            to.with_router(RegionId(message.region_id), |it| it.step(message));
+        } else {
+            let scene = Rc::clone(self);
+            self.tasks
+                .after(Duration::from_nanos(left_ns + 1), move || {
+                    scene.deliver(message)
+                });
+        }
+    }
+
+    /// Soon reports to `store` that the process of `gone` has ended.
+    pub(super) fn report_gone(self: &Rc<Self>, store: StoreId, gone: StoreId) {
+        if let Some(store) = self.store(store) {
+            store.spawn(async move |store| {
+                store.scene.rest_ms(0..60).await;
+                for region in store.regions() {
+                    store.with_router(region, |it| it.report_gone(gone));
+                }
+            });
+        }
+    }
+
+    /// Starts a node from the contents of its disks.
     pub(super) fn start(self: &Rc<Self>, id: StoreId) {
         tracing::info!(target: "sim", "{id} starts");
-        let store = Store::start(self, id);
-        self.stores.borrow_mut().insert(id, store);
+        let store = Rc::new(Store::new(self, id));
+        let before = self.stores.borrow_mut().insert(id, Rc::clone(&store));
+        assert!(before.is_none(), "{id} runs already");
+        if let Err(error) = store.start() {
+            store.power_fails(&error);
+        }
     }
 
     /// Stops a node at once, if it runs.
-    pub(super) fn end(&self, id: StoreId, end: &End) {
+    pub(super) fn end(self: &Rc<Self>, id: StoreId, end: &End) {
         tracing::info!(target: "sim", "{id} ends: {end:?}");
+        let lost_tail = self.may_lack_tail(id);
         if let Some(store) = self.stores.borrow_mut().remove(&id) {
             store.process.has_ended.set(true);
         }
         self.tasks.sweep();
-        self.node(id)
-            .borrow_mut()
-            .end(end, &mut self.rng.borrow_mut());
+        let node = self.node(id);
+        node.borrow_mut().lost_tail = lost_tail;
+        node.borrow_mut().end(end, &mut self.rng.borrow_mut());
+        for other in self.ids() {
+            if !self.network.borrow().is_cut(other, id) {
+                self.report_gone(other, id);
+            }
+        }
+    }
+
+    /// Whether a node may have lost its log's tail, or will lose it.
+    pub(super) fn may_lack_tail(&self, id: StoreId) -> bool {
+        let (node, is_buffered) = (
+            self.node(id),
+            self.options.durability == Durability::Buffered,
+        );
+        let has_gap = |store: Rc<Store>| {
+            store
+                .replicas
+                .borrow()
+                .values()
+                .any(|it| it.peer().may_lack_tail())
+        };
+        let node = node.borrow();
+        self.store(id).map_or(node.lost_tail, has_gap) || (is_buffered && node.fuse.is_set())
     }
 
     /// Drops all nodes and tasks.
     pub(super) fn clear(&self) {
-        for store in self.stores.take().values() {
-            store.process.has_ended.set(true);
-        }
-        self.tasks.sweep();
+        self.stores.take();
+        self.tasks.clear();
     }
+}
+
+pub(super) fn addressee(message: &RaftMessage) -> StoreId {
+    StoreId(message.to_peer.as_ref().expect("an addressee").store_id)
 }

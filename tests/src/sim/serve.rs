@@ -18,9 +18,9 @@ use storage::ids::{DbIndex, RegionId};
 use storage::proto::command::{RaftCmdResponse, Request, Waiting};
 use tokio::sync::oneshot;
 
-use super::replica::SimReplica;
+use super::Sabotage;
+use super::slow_path::SimReplica;
 use super::store::Store;
-use crate::sim::Sabotage;
 
 impl Store {
     /// Runs a batch in this node's replica, which should lead. A blocked client of this node has a time at which it is released.
@@ -61,7 +61,7 @@ impl Store {
         let mut header = request.made_for.clone();
         let (mut request, _preparations) = run.into_request(&mut header);
         request.made_for = header;
-        if properties.commands > 0 && self.scene.any(0..4) == 0 {
+        if properties.commands > 0 && self.scene.has_load.get() && self.scene.any(0..4) == 0 {
             // The store thread is busy.
             self.scene.rest_ms(0..20).await;
         }
@@ -162,7 +162,7 @@ impl Store {
     ) -> raftstore::Result<RaftCmdResponse> {
         let (sender, receiver) = oneshot::channel();
         let proposal = Proposal::new(
-            header_of(&mut request),
+            header_of(&mut request).filter(|_| !self.breaks(Sabotage::UnbindForwarded)),
             request,
             Box::new(|result| drop(sender.send(result))),
         );

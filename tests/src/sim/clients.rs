@@ -12,14 +12,16 @@ use node::route::sender::{Destination, Purpose, Route};
 use prost::Message;
 use resp::{Frame, FrameDecoder};
 use state_machine::framing;
-use storage::ids::LogIndex;
+use storage::ids::{LogIndex, StoreId};
 use storage::proto::command::{Request, Transaction, WatchedKey};
 use storage::shard::slot_of;
 
+use super::accounts::{ACCOUNTS, account};
+use super::client::{self, key_name};
+use super::replica::Running;
+use super::scene::Scene;
 use super::store::Store;
-use crate::sim::accounts::{ACCOUNTS, account};
-use crate::sim::client::{self, key_name};
-use crate::sim::{Client, Outcome, Sabotage};
+use super::{Client, Outcome, Sabotage};
 
 /// Registers in use, each in a slot of its own.
 pub(super) const REGISTERS: u8 = 8;
@@ -68,6 +70,21 @@ enum Asked {
     Position(u8),
 }
 
+impl Scene {
+    /// Records the start of an operation, and returns its id.
+    pub(super) fn invoke(&self, store: StoreId, key: u8, action: Client) -> u64 {
+        let id = (self.history.borrow_mut()).invoke(key, action, self.tasks.time_ns());
+        tracing::info!(target: "sim", "operation {id}: {action:?} of register {key}, asked of {store}");
+        id
+    }
+
+    pub(super) fn settle(&self, id: u64, outcome: Outcome) -> Outcome {
+        tracing::info!(target: "sim", "operation {id}: {outcome:?}");
+        (self.history.borrow_mut()).settle(id, outcome, self.tasks.time_ns());
+        outcome
+    }
+}
+
 impl Store {
     pub(super) fn connect_clients(self: &Rc<Self>) {
         if self.id.get() > LAST_WITH_CLIENTS {
@@ -76,19 +93,24 @@ impl Store {
         if self.scene.has_slow_work() {
             self.spawn(Self::use_sets);
         }
+        // Without sharding, the swarm adds operations that go straight to a node.
+        let most_rest_ms = if self.scene.options.may_shard { 40 } else { 80 };
         for _ in 0..CLIENTS.div_ceil(self.scene.options.stores as usize) {
-            self.spawn(async |store| {
+            self.spawn(async move |store| {
                 loop {
-                    store.scene.rest_ms(1..40).await;
-                    if store.scene.has_load.get() {
+                    store.scene.rest_ms(1..most_rest_ms).await;
+                    if store.has_load() {
                         store.ask_anything().await;
                     }
                 }
             });
+            if !self.scene.options.may_shard {
+                continue;
+            }
             self.spawn(async |store| {
                 loop {
                     store.scene.rest_ms(0..store.scene.most_rest_ms.get()).await;
-                    if store.scene.has_load.get() {
+                    if store.has_load() {
                         store.transact().await;
                     }
                 }
@@ -96,8 +118,23 @@ impl Store {
         }
     }
 
+    pub(super) fn has_load(&self) -> bool {
+        self.scene.has_load.get() && !self.is_foreign()
+    }
+
     async fn ask_anything(self: &Rc<Self>) {
-        match self.scene.any(0..16) {
+        // Without moves, races between the clients of a register matter most.
+        match self
+            .scene
+            .any(0..if self.scene.options.may_shard { 17 } else { 28 })
+        {
+            16 | 20..24 => {
+                let key = self.any_register();
+                if let Outcome::Value(seen) = self.perform(key, Client::Read).await {
+                    let new = self.new_value();
+                    self.perform(key, Client::CompareAndSet { seen, new }).await;
+                }
+            }
             0..4 => self.pipeline().await,
             4 if self.scene.options.memory_only => {
                 self.read_by_undone_script(self.any_register()).await
@@ -134,54 +171,53 @@ impl Store {
         }
     }
 
-    fn any_register(&self) -> u8 {
+    pub(super) fn any_register(&self) -> u8 {
         self.scene.first_register.get() + self.scene.any(0..REGISTERS.into()) as u8
     }
 
-    fn new_value(&self) -> u64 {
+    pub(super) fn new_value(&self) -> u64 {
         1_000 * (self.scene.history.borrow().asked() + 1)
     }
 
     pub(super) fn invoke(&self, key: u8, action: Client) -> u64 {
-        let id = self
-            .scene
-            .history
-            .borrow_mut()
-            .invoke(key, action, self.scene.tasks.time_ns());
-        tracing::info!(target: "sim", "operation {id}: {action:?} of register {key}, asked of {}", self.id);
-        id
+        self.scene.invoke(self.id, key, action)
     }
 
     pub(super) fn settle(&self, id: u64, outcome: Outcome) -> Outcome {
-        tracing::info!(target: "sim", "operation {id}: {outcome:?}");
-        self.scene
-            .history
-            .borrow_mut()
-            .settle(id, outcome, self.scene.tasks.time_ns());
-        outcome
+        self.scene.settle(id, outcome)
     }
 
     /// Sends a request, and returns its `count` replies.
     pub(super) async fn ask(self: &Rc<Self>, request: Request, count: usize) -> Vec<Frame> {
-        let mut decoder = FrameDecoder::new();
-        match self.run(&CommandBatch::own(request)).await {
-            Ok(response) => decoder.push(&response.replies),
+        let replies = match self.run(&CommandBatch::own(request)).await {
+            Ok(response) => frames(&response.replies),
             Err(failure) => return vec![Frame::Error(failure::text(&failure).into()); count],
-        }
-        let replies: Vec<_> =
-            std::iter::from_fn(|| decoder.next_frame().expect("a reply")).collect();
+        };
         assert_eq!(replies.len(), count, "the number of replies");
         replies
     }
 
     /// Performs an operation of one command or transaction.
     pub(super) async fn perform(self: &Rc<Self>, key: u8, action: Client) -> Outcome {
-        let id = self.invoke(key, action);
-        let request = match action {
-            Client::Read => request_of(0, &[format!("GET {}", key_name(key))]),
-            _ => client::request(id, key, action),
+        self.complete(self.invoke(key, action), key, action, None)
+            .await
+    }
+
+    /// Carries out an operation that was invoked. `demand` has the conditions of its watch.
+    pub(super) async fn complete(
+        self: &Rc<Self>,
+        id: u64,
+        key: u8,
+        action: Client,
+        demand: Option<Transaction>,
+    ) -> Outcome {
+        let mut request = client::request(id, key, action);
+        request.transaction = demand.map(Box::new).or(request.transaction);
+        let count = match request.transaction {
+            Some(_) => 1,
+            None => framing::iter(&request.commands).count(),
         };
-        self.settle(id, outcome_of(&self.ask(request, 1).await[0]))
+        self.settle(id, outcome_of(&self.ask(request, count).await[count - 1]))
     }
 
     /// Reads a register by a script that overwrites it, leaves its slot, and restores it. A sharded cluster undoes the first run.
@@ -333,15 +369,19 @@ impl Store {
 
     /// The transaction of a watch. `None` if a key has changed. Only the log checks whether it has moved, as on a node that lags.
     pub(super) fn demand_of(&self, watch: &Watch) -> Option<Transaction> {
-        let known = self.inspect(watch.region(), |it| {
-            it.machine.dataset().read().unchanged_up_to(watch)
-        })??;
+        let unchanged = |it: &Running| it.machine.dataset().read().unchanged_up_to(watch);
+        let known = self.inspect(watch.region(), unchanged)?;
+        match self.scene.options.sabotage {
+            Sabotage::IgnoreWatch => return Some(Transaction::default()),
+            Sabotage::JudgeAtArrival => return known.map(|_| Transaction::default()),
+            _ => {}
+        }
         let last_commit = match self.breaks(Sabotage::CompareIndexesOfRegions) {
             true => u64::MAX,
             false => watch.last_commit,
         };
         Some(Transaction {
-            unchanged_up_to: known.get(),
+            unchanged_up_to: known?.get(),
             watched: watch.keys(),
             last_commit,
             ..Transaction::default()
@@ -358,13 +398,15 @@ impl Store {
             seen,
             new: self.new_value(),
         };
-        let id = self.invoke(key, action);
-        let request = Request {
-            transaction: Some(Box::new(demand)),
-            ..client::request(id, key, action)
-        };
-        self.settle(id, outcome_of(&self.ask(request, 1).await[0]))
+        self.complete(self.invoke(key, action), key, action, Some(demand))
+            .await
     }
+}
+
+pub(super) fn frames(replies: &[u8]) -> Vec<Frame> {
+    let mut decoder = FrameDecoder::new();
+    decoder.push(replies);
+    std::iter::from_fn(|| decoder.next_frame().expect("a reply")).collect()
 }
 
 pub(super) fn outcome_of(reply: &Frame) -> Outcome {

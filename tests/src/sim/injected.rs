@@ -1,41 +1,79 @@
-//! The [`Sabotage`]s of a sharded `memory-only` cluster that change an entry just before a replica executes it.
+//! The [`Sabotage`]s that change a message, or an entry just before a replica executes it.
 
 use bytes::BytesMut;
 use prost::Message;
 use raft::eraftpb::EntryType;
 use raftstore::CommittedEntry;
 use state_machine::{Machine, framing};
+use storage::ids::RegionId;
+use storage::peer_storage::is_stub;
+use storage::proto::command::RaftMessage;
 use storage::proto::command::commit_step::Step;
 use storage::proto::command::{Commit, CommitStep, RaftCmdRequest, Request};
+use storage::proto::raft::MessageType;
 use storage::proto::shard::shard_command::Action;
 use storage::shard::commit::step_of;
 
+use super::Sabotage;
 use super::clients::UNDONE_SCRIPT;
-use crate::sim::Sabotage;
+use super::store::Store;
 
-/// Makes the entry do what a replica with this bug would do.
-pub(super) fn inject(committed: &mut CommittedEntry, machine: &Machine, sabotage: Sabotage) {
-    let stored = &mut committed.entry;
-    if sabotage == Sabotage::None
-        || stored.get_entry_type() != EntryType::EntryNormal
-        || stored.data.is_empty()
-    {
-        return;
-    }
-    let mut entry = RaftCmdRequest::decode(stored.data.clone()).expect("an entry");
-    match entry.resets {
-        true => break_reset(&mut entry, machine, sabotage),
-        false => {
-            let further: Vec<_> = (entry.requests.iter_mut())
-                .filter_map(|it| break_request(it, machine, sabotage))
-                .collect();
-            entry.requests.extend(further);
+impl Store {
+    /// Makes the entry do what a replica with the world's bug would do.
+    pub(super) fn inject(&self, region: RegionId, committed: &mut CommittedEntry) {
+        let (sabotage, stored) = (self.scene.options.sabotage, &mut committed.entry);
+        if sabotage == Sabotage::IgnoreStubs && is_stub(stored) {
+            stored.context.clear();
         }
+        let is_broken = sabotage != Sabotage::None || self.node().forgets;
+        if !is_broken || stored.get_entry_type() != EntryType::EntryNormal || stored.data.is_empty()
+        {
+            return;
+        }
+        let machine = &self.machine(region).expect("it executes the entry");
+        let mut entry = RaftCmdRequest::decode(stored.data.clone()).expect("an entry");
+        let may_forget = !entry.requests.is_empty() && committed.callbacks.is_empty();
+        if (may_forget && std::mem::take(&mut self.node().forgets))
+            || (entry.resets && sabotage == Sabotage::SkipReset)
+        {
+            return stored.data.clear();
+        }
+        let header = entry.header.get_or_insert_default();
+        match sabotage {
+            Sabotage::ApplyAtRandom => header.seed ^= self.id.get(),
+            Sabotage::KeepTimeAtReset if entry.resets && !self.leads(region) => {
+                header.now_ms = machine.dataset().read().now_ms();
+            }
+            _ => {}
+        }
+        match entry.resets {
+            true => break_reset(&mut entry, machine, sabotage),
+            false => {
+                let further: Vec<_> = (entry.requests.iter_mut())
+                    .filter_map(|it| break_request(it, machine, sabotage))
+                    .collect();
+                entry.requests.extend(further);
+            }
+        }
+        if !committed.callbacks.is_empty() {
+            (committed.callbacks).resize_with(entry.requests.len(), || Box::new(drop));
+        }
+        stored.data = entry.encode_to_vec().into();
     }
-    if !committed.callbacks.is_empty() {
-        (committed.callbacks).resize_with(entry.requests.len(), || Box::new(drop));
+}
+
+/// Changes what a witness says about itself, or which replica a message is for.
+pub(super) fn break_message(envelope: &mut RaftMessage, sabotage: Sabotage) {
+    let is_report = envelope
+        .message
+        .as_ref()
+        .is_some_and(|it| it.msg_type == MessageType::MsgHeartbeatResponse as i32);
+    match (sabotage, &mut envelope.log_end) {
+        (Sabotage::ElectWitness, _) if !is_report => envelope.is_witness = false,
+        (Sabotage::IgnoreEndOfWitness, Some(end)) if is_report => end.last_index = 0,
+        (Sabotage::IgnoreReplicaIds, _) => envelope.to_peer.get_or_insert_default().replica_id = 0,
+        _ => {}
     }
-    stored.data = entry.encode_to_vec().into();
 }
 
 fn break_reset(reset: &mut RaftCmdRequest, machine: &Machine, sabotage: Sabotage) {

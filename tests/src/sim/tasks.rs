@@ -12,13 +12,19 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::sim::trace;
+use super::trace;
 
 /// The owner of tasks. They pause and end with their process.
 #[derive(Default)]
 pub(super) struct Process {
     pub(super) has_ended: Cell<bool>,
     pub(super) paused_until_ns: Cell<u64>,
+}
+
+impl Process {
+    pub(super) fn is_paused(&self, time_ns: u64) -> bool {
+        self.paused_until_ns.get() > time_ns
+    }
 }
 
 struct Task {
@@ -38,6 +44,11 @@ impl Wake for Notifier {
     }
 }
 
+enum Timer {
+    Wake(Waker),
+    Call(Box<dyn FnOnce()>),
+}
+
 #[derive(Default)]
 pub(super) struct Tasks {
     time_ns: Cell<u64>,
@@ -46,7 +57,7 @@ pub(super) struct Tasks {
     all: RefCell<BTreeMap<u64, Task>>,
     /// They run oldest first, because a tokio `watch` wakes its waiters in a random order.
     woken: Arc<Mutex<BTreeSet<u64>>>,
-    timers: RefCell<BTreeMap<(u64, u64), Waker>>,
+    timers: RefCell<BTreeMap<(u64, u64), Timer>>,
 }
 
 impl Tasks {
@@ -78,6 +89,12 @@ impl Tasks {
         receiver
     }
 
+    /// Calls `event` after `delay`, whatever happens to any process meanwhile.
+    pub(super) fn after(&self, delay: Duration, event: impl FnOnce() + 'static) {
+        let at = (self.time_ns() + delay.as_nanos() as u64, self.next_number());
+        (self.timers.borrow_mut()).insert(at, Timer::Call(Box::new(event)));
+    }
+
     pub(super) async fn sleep(&self, time: Duration) {
         let (end_ns, number) = (self.time_ns() + time.as_nanos() as u64, self.next_number());
         poll_fn(|context| {
@@ -86,7 +103,7 @@ impl Tasks {
             }
             self.timers
                 .borrow_mut()
-                .insert((end_ns, number), context.waker().clone());
+                .insert((end_ns, number), Timer::Wake(context.waker().clone()));
             Poll::Pending
         })
         .await
@@ -127,7 +144,14 @@ impl Tasks {
         self.time_ns
             .set(due.as_ref().map_or(end_ns, |timer| timer.key().0));
         trace::note_time(self.time_ns());
-        due.map(|timer| timer.remove().wake()).is_some()
+        let due = due.map(|timer| timer.remove());
+        drop(timers);
+        match due {
+            Some(Timer::Wake(waker)) => waker.wake(),
+            Some(Timer::Call(event)) => event(),
+            None => return false,
+        }
+        true
     }
 
     /// Drops the tasks of processes that have ended.
@@ -135,6 +159,12 @@ impl Tasks {
         self.all
             .borrow_mut()
             .retain(|_, task| !task.process.has_ended.get());
+    }
+
+    /// Drops all tasks and timers.
+    pub(super) fn clear(&self) {
+        self.all.take();
+        self.timers.take();
     }
 
     fn poll(&self, number: u64) {
@@ -148,9 +178,10 @@ impl Tasks {
         };
         let until_ns = task.process.paused_until_ns.get();
         if until_ns > self.time_ns() {
-            self.timers
-                .borrow_mut()
-                .insert((until_ns, self.next_number()), task.waker.clone());
+            self.timers.borrow_mut().insert(
+                (until_ns, self.next_number()),
+                Timer::Wake(task.waker.clone()),
+            );
         } else if task
             .future
             .as_mut()

@@ -11,9 +11,9 @@ use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, Move, SlotRange};
 use storage::shard::Slots;
 
+use super::node::HASH_SEED;
 use super::placed::Placing;
 use super::store::Store;
-use crate::sim::node::HASH_SEED;
 
 /// Since when each node has been silent, by the leader's monotonic clock.
 #[derive(Default)]

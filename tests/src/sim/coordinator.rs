@@ -19,8 +19,8 @@ use storage::proto::remote::{HeldPage, HeldPages, HeldQueries, HeldQuery};
 use storage::proto::shard::MovedKey;
 use storage::shard::commit::step_of;
 
+use super::Sabotage;
 use super::store::Store;
-use crate::sim::Sabotage;
 
 pub(super) struct SimNode(pub(super) Rc<Store>);
 

@@ -7,11 +7,11 @@ use ops::cluster::follow_root::{self, MembershipAction};
 use ops::sharding::leaders;
 use raftstore::Status;
 use storage::ids::{FIRST_REGION, RegionId};
-use storage::proto::command::{MemberAction, MemberStep, MembershipChange, Request};
+use storage::proto::command::{MemberAction, Request};
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, Leaving};
-use storage::proto::store::StoreAddress;
 
+use super::members::change_request;
 use super::store::Store;
 
 /// A failed leadership transfer costs the lease, so the next transfer waits this long.
@@ -106,22 +106,7 @@ impl Store {
 
     /// A node that knows no members asks any other node to add it, until its first snapshot arrives.
     pub(super) async fn join(self: Rc<Self>) {
-        let step = MemberStep {
-            action: MemberAction::AddLearner.into(),
-            store: Some(StoreAddress {
-                store_id: self.id.get(),
-                host: format!("store-{}", self.id),
-                port: 6379,
-                bus_port: 16379,
-                tls_port: 0,
-                announced: None,
-            }),
-            replica_id: 0,
-        };
-        let request = Request {
-            membership: Some(Box::new(MembershipChange { steps: vec![step] })),
-            ..Request::default()
-        };
+        let request = change_request(&[(MemberAction::AddLearner, self.id.get())]);
         while self.root_members().list.is_empty() {
             let (ids, request) = (self.scene.ids(), request.clone());
             let other = ids[self.scene.any(0..ids.len() as u64) as usize];

@@ -12,9 +12,9 @@ use storage::proto::command::{Request, SettingChange};
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Decision, Empty, Move, Owner, ShardCommandResult, ShardState};
 
+use super::Sabotage;
+use super::route::HOLD;
 use super::store::Store;
-use crate::sim::Sabotage;
-use crate::sim::route::HOLD;
 
 /// About a dozen records, so that a move takes several chunks.
 const CHUNK_BYTES: usize = 2_000;

@@ -4,7 +4,6 @@
 //! runs on one map first, and the nodes start on disks that hold its result. They count as admitted, the first nine vote, and node 1
 //! campaigns first.
 
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,13 +20,13 @@ use storage::proto::shard::{Decision, ShardState};
 use storage::proto::store::{BootstrapState, RaftApplyState, RegionLocalState};
 use storage::shard::Shard;
 
+use super::World;
 use super::balancing::action_of;
 use super::meter::timed;
+use super::node::{Node, Timing};
 use super::placed::Placing;
 use super::scene::Scene;
-use super::world::ShardedWorld;
-use crate::sim::node::{Node, Timing};
-use crate::sim::{Options, Sabotage};
+use super::{Options, Sabotage};
 
 /// The server's defaults.
 const TIMING: Timing = Timing {
@@ -151,14 +150,14 @@ impl Layout {
     }
 }
 
-impl ShardedWorld {
+impl World {
     /// Starts all nodes of a layout, and waits until each Region has the leader that the map names. Then it writes some keys.
     pub fn laid_out(layout: &Layout) -> Self {
         let options = Options {
             stores: layout.members.list.len() as u64,
             ..Options::new(0)
         };
-        let mut scene = Scene::new(options, Some(PLACING));
+        let mut scene = Scene::new(options.for_sharding(), Some(PLACING));
         scene.poll_ms = 50..100;
         for id in scene.ids() {
             let node = scene.node(id);
@@ -169,10 +168,7 @@ impl ShardedWorld {
             }
             layout.write(&mut node).expect("the disks work");
         }
-        let world = Self {
-            scene: Rc::new(scene),
-        };
-        world.restart_all();
+        let world = Self::start(scene);
         assert!(
             *world.scene.running()[0].root() == layout.root,
             "the Root has the layout"

@@ -11,9 +11,9 @@ use state_machine::Outcome;
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId, Term};
 use storage::proto::remote::{LeaderInfo, OutcomeQuery};
 
+use super::Sabotage;
+use super::route::SimRoute;
 use super::store::Store;
-use crate::sim::Sabotage;
-use crate::sim::route::SimRoute;
 
 impl Store {
     pub(super) fn remote(&self, region: RegionId) -> Arc<RemoteRegion> {

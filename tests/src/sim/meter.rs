@@ -9,7 +9,7 @@ use rustix::time::{ClockId, clock_gettime};
 use storage::ids::{FIRST_REGION, StoreId};
 use storage::proto::command::RaftMessage;
 
-use super::world::ShardedWorld;
+use super::World;
 
 /// The cost of one node.
 #[derive(Clone, Copy, Debug, Default)]
@@ -79,13 +79,17 @@ pub(super) fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
     (work(), cpu() - before)
 }
 
-impl ShardedWorld {
+impl World {
     /// Lets `seconds` pass, and measures them. The cluster must be at rest, and have two nodes or more.
     pub fn measure_idle(&self, seconds: u32) -> IdleCosts {
-        let (meter, leader) = (&self.scene.meter, self.leader(FIRST_REGION.get()));
+        let (meter, leader) = (&self.scene.meter, self.leader_of(FIRST_REGION.get()));
         meter.costs.replace(Some(BTreeMap::new()));
         self.run_ms(u64::from(seconds) * 1_000);
-        assert_eq!(self.leader(FIRST_REGION.get()), leader, "the Root's leader");
+        assert_eq!(
+            self.leader_of(FIRST_REGION.get()),
+            leader,
+            "the Root's leader"
+        );
         let costs = meter.costs.take().unwrap_or_default();
         let mean = |of_leader: bool| {
             let costs = costs

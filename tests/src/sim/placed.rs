@@ -9,12 +9,11 @@ use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Map, MoveReplica, Placement};
 use storage::shard::slot_of;
 
+use super::World;
+use super::client::key_name;
+use super::node::End;
 use super::scene::Scene;
-use super::store::Store;
-use super::world::ShardedWorld;
-use crate::sim::client::key_name;
-use crate::sim::power::End;
-use crate::sim::{Client, Options, Outcome};
+use super::{Client, Options, Outcome};
 
 /// The settings of a placed cluster.
 #[derive(Clone, Copy, Debug)]
@@ -40,10 +39,10 @@ impl Placing {
     }
 }
 
-impl ShardedWorld {
-    /// Like [`Self::new`], but the Regions are placed once the cluster is sharded. This world takes no consistent cuts.
+impl World {
+    /// Like [`Self::with_keys`], but the Regions are placed once the cluster is sharded. This world takes no consistent cuts.
     pub fn placed(options: Options, placing: Placing) -> Self {
-        Self::bootstrap(Scene::new(options, Some(placing)))
+        Self::bootstrap(Scene::new(options.for_sharding(), Some(placing)))
     }
 
     /// Starts a new node, which asks to be added.
@@ -54,7 +53,7 @@ impl ShardedWorld {
 
     /// Permanently stops the nodes whose removal is complete, as an operator would.
     pub(super) fn retire_removed(&self) {
-        let Some(leader) = self.leader(FIRST_REGION.get()).map(|id| self.store(id)) else {
+        let Some(leader) = self.leader_of(FIRST_REGION.get()).map(|id| self.store(id)) else {
             return;
         };
         // Otherwise the members may be newer than the map.
@@ -86,7 +85,7 @@ impl ShardedWorld {
         let has_replica = |it: &Placement| it.replica_of(StoreId(store)).is_some();
         let witness = Rc::clone(&self.scene.running()[0]);
         let mut looked_at = None;
-        self.run_until("a Store is replaced", || {
+        self.wait_for("a Store is replaced", || {
             let root = witness.root();
             looked_at.replace(root.map().revision) != Some(root.map().revision)
                 && !root.map().placements.values().any(has_replica)
@@ -115,7 +114,7 @@ impl ShardedWorld {
             stores.filter_map(|store| store.inspect(FIRST_REGION, |it| it.peer().applied()))
         };
         let (newest, begun) = (applied().max(), self.age());
-        self.run_until("all have executed the Root", || applied().min() >= newest);
+        self.wait_for("all have executed the Root", || applied().min() >= newest);
         assert_eq!((self.age() - begun).as_secs(), 0, "a Store has lagged");
     }
 
@@ -157,42 +156,31 @@ impl ShardedWorld {
 
     /// Makes the node `to` the leader of a Region.
     pub fn hand_over(&self, region: u64, to: u64) {
-        self.store(self.leader(region).expect("a leader"))
+        self.store(self.leader_of(region).expect("a leader"))
             .with_router(RegionId(region), |router| {
                 router.transfer_leader(StoreId(to))
             });
-        self.run_until("a transfer", || self.leader(region) == Some(to));
-    }
-
-    /// Cuts the links between a node and `others`, until the cluster comes to rest.
-    pub fn separate(&self, store: u64, others: &[u64]) {
-        let mut network = self.scene.network.borrow_mut();
-        for other in others {
-            network.cut(StoreId(store), StoreId(*other));
-            network.cut(StoreId(*other), StoreId(store));
-        }
+        self.wait_for("a transfer", || self.leader_of(region) == Some(to));
     }
 
     /// Pauses `stores` for `ms` and runs `meanwhile`, which must take less than that. Then lets the remaining time pass.
     pub fn freeze(&self, stores: &[u64], ms: u64, meanwhile: impl FnOnce()) {
         let end_ns = self.scene.tasks.time_ns() + ms * 1_000_000;
-        for store in stores {
-            self.store(*store).process.paused_until_ns.set(end_ns);
-        }
+        stores.iter().for_each(|store| self.pause(*store, ms));
         meanwhile();
         let left_ns = end_ns.checked_sub(self.scene.tasks.time_ns());
         self.run_ms(left_ns.expect("they still stand still") / 1_000_000);
     }
 
     /// Whether a Region's leader has its lease.
-    pub fn has_lease(&self, region: u64) -> bool {
-        self.leader(region)
+    pub fn has_leader_lease(&self, region: u64) -> bool {
+        self.leader_of(region)
             .is_some_and(|it| self.store(it).has_lease(RegionId(region)))
     }
 
     /// The term of a Region's leader.
-    pub fn term(&self, region: u64) -> Option<Term> {
-        self.store(self.leader(region)?)
+    pub fn term_of(&self, region: u64) -> Option<Term> {
+        self.store(self.leader_of(region)?)
             .inspect(RegionId(region), |it| it.peer().term())
     }
 
@@ -214,9 +202,5 @@ impl ShardedWorld {
         self.complete_at(&self.store(store), async move |store| {
             store.perform(key, Client::Read).await
         })
-    }
-
-    fn store(&self, id: u64) -> Rc<Store> {
-        self.scene.store(StoreId(id)).expect("it runs")
     }
 }

@@ -13,15 +13,15 @@ use std::time::Duration;
 use node::region::batch::CommandBatch;
 use node::region::failure::Failure;
 use node::route::sender::{Destination, Purpose};
-use resp::{Frame, FrameDecoder};
+use resp::Frame;
 use state_machine::Machine;
 use storage::shard::slot_of;
 
-use super::clients::{outcome_of, request_of};
+use super::client::key_name;
+use super::clients::{frames, outcome_of, request_of};
 use super::serve::read;
 use super::store::Store;
-use crate::sim::client::key_name;
-use crate::sim::{Client, Sabotage};
+use super::{Client, Sabotage};
 
 const QUEUES_DB: u32 = 2;
 const LOCKS_DB: u32 = 3;
@@ -99,9 +99,7 @@ impl Store {
             Err(Failure::Unknown) => return,
             Ok(response) if !response.still_waits => {
                 scene.summary.borrow_mut().popped += 1;
-                let mut decoder = FrameDecoder::new();
-                decoder.push(&response.replies);
-                Vec::from_iter(decoder.next_frame().expect("a reply"))
+                frames(&response.replies)
             }
             _ => Vec::new(),
         };
@@ -148,7 +146,7 @@ impl Store {
         );
         for (other_asked_ns, other_granted_ns) in &*others {
             assert!(
-                !self.scene.has_right_clocks()
+                !self.scene.options.has_right_clocks
                     || self
                         .scene
                         .was_lost_since(&format!("lock:{lock}"), asked_ns.min(*other_asked_ns))

@@ -13,11 +13,11 @@ use state_machine::{Eviction, Evictor, Machine};
 use storage::ids::{DbIndex, FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::{Request, SettingChange};
 
-use super::ShardedWorld;
+use super::Options;
+use super::World;
 use super::clients::request_of;
 use super::scene::Scene;
 use super::store::Store;
-use crate::sim::Options;
 
 const FILLERS_DB: u8 = 6;
 
@@ -87,7 +87,7 @@ impl Store {
         }
     }
 
-    /// Makes all data count, as the apply worker does: loads it into memory, or saves and counts it on disk.
+    /// Makes all data count, sooner than the apply worker would: loads it into memory, or saves and counts it on disk.
     fn measure(self: &Rc<Self>, machine: &Machine, limits: NodeLimits, leads: bool) {
         let (region, mut dataset) = (machine.shard().region(), machine.change());
         dataset.set_limits(limits);
@@ -99,12 +99,8 @@ impl Store {
                 .promote(usize::MAX, false)
                 .expect("the engine works");
         }
-        let may_write = limits.resource() == Resource::Disk && !dataset.is_checkpointing();
-        if may_write && let Some(cleanup) = dataset.next_cleanup() {
-            let done = cleanup.run(&*self.node().kv[&region]);
-            dataset.cleanup_done(done.expect("the engine works"));
-        }
         machine.pressure().check(&dataset);
+        let may_write = limits.resource() == Resource::Disk && !dataset.is_checkpointing();
         if may_write && dataset.databases().write_set_records() > 0 {
             drop(dataset);
             self.checkpoint(region);
@@ -148,10 +144,10 @@ impl Store {
     }
 }
 
-impl ShardedWorld {
-    /// Like [`Self::new`], for a cache with ample room.
+impl World {
+    /// Like [`Self::with_keys`], for a cache with ample room.
     pub(super) fn of_cache(options: Options, resource: Resource, policy: EvictionPolicy) -> Self {
-        let mut scene = Scene::new(options, None);
+        let mut scene = Scene::new(options.for_sharding(), None);
         scene.cache = Some(Cache {
             resource,
             policy,

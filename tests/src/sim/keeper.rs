@@ -13,10 +13,11 @@ use storage::proto::shard::{Map, Reason};
 use storage::proto::store::Region;
 use tokio::sync::watch;
 
+use super::Sabotage;
 use super::coordinator::SimNode;
+use super::process::StoreProcess;
+use super::replica::Running;
 use super::store::Store;
-use crate::sim::Sabotage;
-use crate::sim::process::StoreProcess;
 
 /// A process's state for managing its replicas.
 #[derive(Default)]
@@ -48,25 +49,29 @@ impl Store {
     }
 
     fn open(self: &Rc<Self>, region: RegionId, replica_id: u64) -> storage::Result<()> {
-        let (scene, mut replicas) = (&self.scene, self.replicas.borrow_mut());
-        let root = replicas
-            .get(&FIRST_REGION)
-            .filter(|_| !self.breaks(Sabotage::IgnoreModeOfRoot));
-        let running = self.node().open(
-            region,
-            replica_id,
-            root,
-            scene.tasks.time_ns(),
-            scene.snapshots.path(),
-            scene.options.sabotage,
-        )?;
-        // The checkers run after each entry, so the driver must not execute any.
-        running.link.claim_entries(true);
-        self.learn(running.machine.shard().owners().ranges());
-        let machine = running.machine.clone();
-        replicas.insert(region, running);
+        let root = self.machine(FIRST_REGION);
+        let root = root.filter(|_| !self.breaks(Sabotage::IgnoreModeOfRoot));
+        let running = Running::open(self, region, replica_id, root)?;
+        let (scene, machine, worker) = (
+            &self.scene,
+            running.machine.clone(),
+            Rc::clone(&running.worker),
+        );
+        self.learn(machine.shard().owners().ranges());
+        self.replicas.borrow_mut().insert(region, running);
         let alive = watch::Sender::new(());
-        self.spawn(|store| until_ended(alive.subscribe(), store.move_out_of(region)));
+        let (ended, own) = ([(); 2].map(|()| alive.subscribe()), Rc::clone(&worker));
+        let [of_worker, of_jobs] = ended;
+        self.spawn_on_disk(async |store| {
+            until_ended(of_worker, store.work(own))
+                .await
+                .unwrap_or(Ok(()))
+        });
+        self.spawn_on_disk(async |store| {
+            until_ended(of_jobs, store.run_jobs(worker))
+                .await
+                .unwrap_or(Ok(()))
+        });
         self.spawn(|store| until_ended(alive.subscribe(), store.serve_due(region)));
         let follow = |store: Rc<Self>| async move {
             store
@@ -74,8 +79,11 @@ impl Store {
                 .follow(&SimNode(Rc::clone(&store)), &machine)
                 .await
         };
-        self.spawn(|store| until_ended(alive.subscribe(), follow(store)));
-        if scene.placing.is_some() {
+        if scene.options.may_shard {
+            self.spawn(|store| until_ended(alive.subscribe(), store.move_out_of(region)));
+            self.spawn(|store| until_ended(alive.subscribe(), follow(store)));
+        }
+        if scene.placing.is_some() || (scene.options.may_shard && scene.options.loses_disk) {
             self.spawn(|store| until_ended(alive.subscribe(), store.lead(region)));
         }
         if scene.cache.is_some() {
@@ -172,10 +180,13 @@ impl Store {
     }
 }
 
-async fn until_ended(mut alive: watch::Receiver<()>, duty: impl Future) {
+async fn until_ended<T>(
+    mut alive: watch::Receiver<()>,
+    duty: impl Future<Output = T>,
+) -> Option<T> {
     tokio::select! {
         biased;
-        _ = alive.changed() => {}
-        _ = duty => {}
+        _ = alive.changed() => None,
+        done = duty => Some(done),
     }
 }

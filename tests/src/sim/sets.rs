@@ -20,7 +20,7 @@ impl Store {
     pub(super) async fn use_sets(self: Rc<Self>) {
         loop {
             self.scene.rest_ms(1..30 * self.scene.options.stores).await;
-            if self.scene.has_load.get() {
+            if self.has_load() {
                 self.use_set(self.scene.any(0..SETS as u64) as usize).await;
             }
         }
