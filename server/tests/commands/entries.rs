@@ -169,18 +169,18 @@ fn a_command_enters_the_log_when_its_level_is_in_force() {
     };
     assert!(apply(&machine(), 1, &entry(5, vec![debug()], &[])).is_err());
     let machine = machine();
-    apply(&machine, 1, &raise(1)).unwrap();
+    apply(&machine, 1, &raise(level::ADMIN_COMMANDS.0)).unwrap();
     apply(&machine, 2, &raise(0)).unwrap();
-    assert_eq!(machine.dataset().read().level(), Level(1));
+    assert_eq!(machine.dataset().read().level(), level::ADMIN_COMMANDS);
     apply(&machine, 3, &entry(5, vec![debug()], &[])).unwrap();
     let newer = apply(&machine, 4, &raise(level::NEWEST.0 + 1));
     assert!(matches!(newer, Err(storage::Error::Format { .. })));
 }
 
-/// What a script reads it may write, so it must read what the version before answers until all members are updated.
+/// What a script reads it may write, so an old log must get the replies of its release.
 #[test]
-fn scripts_and_hyperloglogs_change_with_level_four() {
-    let replies_at = |level: u32| {
+fn scripts_and_hyperloglogs_behave_as_in_the_first_release_with_scripts() {
+    let replies = {
         let scripts = [
             "redis.pcall('xread', 'streams', 's', '+') == false",
             "redis.call('sadd', 'n', 9, 10) and redis.call('sort', 'n', 'by', 'no')[1] == '10'",
@@ -209,7 +209,7 @@ fn scripts_and_hyperloglogs_change_with_level_four() {
                 limits: Some(limits.into()),
                 ..RequestHeader::default()
             }),
-            raise_level: level,
+            raise_level: level::TRANSACTIONS.0,
             requests,
             ..RaftCmdRequest::default()
         };
@@ -218,14 +218,12 @@ fn scripts_and_hyperloglogs_change_with_level_four() {
             .unwrap()
             .replace("\r\n", "")
     };
-    // No release runs scripts below level 6, so the first four do not test the level.
-    assert!(replies_at(3).ends_with(":0:0:0:0"));
-    assert_eq!(replies_at(4), ":1:1:1:1:1:1:1:0");
+    assert_eq!(replies, ":1:1:1:1:1:1:1:0");
 }
 
 /// A replica that has restarted holds the same elements in another table.
 #[test]
-fn from_level_ten_on_a_scripts_cursors_do_not_depend_on_deleted_elements() {
+fn from_level_14_on_a_scripts_cursors_do_not_depend_on_deleted_elements() {
     const SCRIPT: &str = "
         for n = 1, ARGV[1] do redis.call('sadd', 's', 'm' .. n) redis.call('hset', 'h', n, n) redis.call('zadd', 'z', n, n) end
         for n = 601, ARGV[1] do redis.call('srem', 's', 'm' .. n) redis.call('hdel', 'h', n) redis.call('zrem', 'z', n) end
@@ -244,8 +242,8 @@ fn from_level_ten_on_a_scripts_cursors_do_not_depend_on_deleted_elements() {
         apply(&machine(), 1, &entry.encode_to_vec().into()).unwrap()
     };
     for key in [b"s", b"h", b"z"] {
-        assert_ne!(cursors(9, b"600", key), cursors(9, b"3000", key));
-        assert_eq!(cursors(10, b"600", key), cursors(10, b"3000", key));
+        assert_ne!(cursors(6, b"600", key), cursors(6, b"3000", key));
+        assert_eq!(cursors(14, b"600", key), cursors(14, b"3000", key));
     }
 }
 

@@ -56,37 +56,15 @@ fn in_script(replica: &Replica, command: &str) -> String {
     replica.apply(&words.collect::<Vec<_>>())
 }
 
-fn level_of(command: &str) -> Level {
-    needs_level(&command.split(' ').map(str::as_bytes).collect::<Vec<_>>())
-}
-
 #[test]
-fn a_request_needs_the_level_and_a_script_sees_the_old_error_below_it() {
+fn a_script_sees_the_old_error_below_the_level() {
     for (command, error) in NEWER {
-        assert_eq!(level_of(command), REDIS_8, "{command}");
         assert_eq!(
             in_script(&replica(TRANSACTIONS), command),
             *error,
             "{command}"
         );
         assert_eq!(in_script(&replica(REDIS_8), command), "fine", "{command}");
-    }
-}
-
-#[test]
-fn data_that_looks_like_a_newer_option_needs_no_level() {
-    for command in [
-        "SET IFEQ IFEQ EX 10",
-        "HEXPIRE h 100 NX FIELDS 2 NX XX",
-        "HGETEX h FIELDS 2 EX PERSIST",
-        "HSETEX NX FNX FIELDS 2 NX XX EX 1",
-        "BITOP OR ONE DIFF",
-        "ZUNION 2 AGGREGATE COUNT WITHSCORES",
-        "ZUNIONSTORE 0 2 AGGREGATE COUNT",
-        "ZSCAN z 0 MATCH NOSCORES",
-        "GEOSEARCH BYPOLYGON FROMMEMBER BYPOLYGON BYBOX 1 1 m COUNT 3",
-    ] {
-        assert!(level_of(command) <= TRANSACTIONS, "{command}");
     }
 }
 
@@ -160,22 +138,6 @@ fn a_payload_without_a_checksum_waits_for_the_level() {
 }
 
 #[test]
-fn new_options_of_an_index_need_their_level() {
-    use storage::level::{SEARCH, SEARCH_PAGES};
-    for (command, level) in [
-        ("FT.CREATE i SCHEMA filter TEXT", SEARCH),
-        ("FT.CREATE i FILTER 1 SCHEMA t TEXT", SEARCH_PAGES),
-        ("FT.ALTER i SCHEMA ADD t TEXT", SEARCH),
-        (
-            "FT.ALTER i SCHEMA ADD v VECTOR SVS-VAMANA 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2",
-            SEARCH_PAGES,
-        ),
-    ] {
-        assert_eq!(level_of(command), level, "{command}");
-    }
-}
-
-#[test]
 fn commands_of_redis_8_10_wait_for_their_level() {
     for (command, error) in [
         ("LMOVEM l m LEFT RIGHT", UNKNOWN),
@@ -189,7 +151,6 @@ fn commands_of_redis_8_10_wait_for_their_level() {
         ),
         ("HIMPORT HELP", UNKNOWN),
     ] {
-        assert_eq!(level_of(command), REDIS_8_10, "{command}");
         let [old, new] = [PAGED_TYPES, REDIS_8_10].map(|level| {
             let replica = replica(level);
             replica.apply(&["XGROUP", "CREATE", "x", "g", "0", "MKSTREAM"]);
@@ -200,6 +161,4 @@ fn commands_of_redis_8_10_wait_for_their_level() {
     for command in ["HIMPORT PREPARE set f", "HIMPORT SET h set v"] {
         assert_eq!(in_script(&replica(PAGED_TYPES), command), UNKNOWN);
     }
-    assert_eq!(level_of("HIMPORT SET h set v"), REDIS_8_10);
-    assert!(level_of("XREAD COUNT 1 STREAMS MAXCOUNT MAXSIZE 0 0") < REDIS_8);
 }

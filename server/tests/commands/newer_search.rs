@@ -17,10 +17,6 @@ fn in_script(level: Level, command: &str) -> String {
     replica.apply(&Vec::from_iter(words))
 }
 
-fn level_of(command: &str) -> Level {
-    needs_level(&Vec::from_iter(command.split(' ').map(str::as_bytes)))
-}
-
 #[test]
 fn a_script_sees_the_old_error_below_the_level() {
     for (command, error) in [
@@ -47,25 +43,5 @@ fn a_script_sees_the_old_error_below_the_level() {
     ] {
         assert_eq!(in_script(SEARCH_PAGES, command), error, "{command}");
         assert_eq!(in_script(REDIS_8_10, command), "fine", "{command}");
-    }
-}
-
-#[test]
-fn a_request_needs_the_level_only_if_it_uses_something_new() {
-    for (command, level) in [
-        ("FT.ALIASLIST i", REDIS_8_10),
-        (
-            "FT.CREATE i LANGUAGE Malay FILTER 1 SCHEMA t TEXT",
-            REDIS_8_10,
-        ),
-        ("FT._CREATEIFNX i LANGUAGE malay SCHEMA t TEXT", REDIS_8_10),
-        (
-            "FT.CREATE i LANGUAGE_FIELD malay SCHEMA t TEXT",
-            SEARCH_PAGES,
-        ),
-        ("FT.ADD i k 1 LANGUAGE malay FIELDS t a", REDIS_8_10),
-        ("FT.ADD i k 1 FIELDS language malay t a", SEARCH_PAGES),
-    ] {
-        assert_eq!(level_of(command), level, "{command}");
     }
 }

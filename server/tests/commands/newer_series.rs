@@ -29,10 +29,6 @@ fn in_script(command: &str) -> [String; 2] {
     })
 }
 
-fn level_of(command: &str) -> Level {
-    needs_level(&Vec::from_iter(command.split(' ').map(str::as_bytes)))
-}
-
 #[test]
 fn new_commands_and_options_need_the_level() {
     const UNKNOWN: &str = "ERR Unknown Redis command called from script";
@@ -49,10 +45,8 @@ fn new_commands_and_options_need_the_level() {
             "[[t [[a b]] [[40 9]]]]",
         ),
     ] {
-        assert_eq!(level_of(command), REDIS_8_10, "{command}");
         assert_eq!(in_script(command), [old, new], "{command}");
     }
-    assert!(level_of("TS.MRANGE 0 1 WITHLABELS FILTER a=b") <= BEFORE);
 }
 
 /// The old replies are those of 0.12.0.

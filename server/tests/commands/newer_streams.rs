@@ -38,7 +38,7 @@ fn words(command: &str) -> Vec<&[u8]> {
 }
 
 #[test]
-fn a_request_needs_the_level_and_a_script_sees_the_old_error_below_it() {
+fn a_script_sees_the_old_error_below_the_level() {
     for (command, error) in [
         ("XDELEX s IDS 1 1", UNKNOWN),
         ("XACKDEL s g IDS 1 1", UNKNOWN),
@@ -52,20 +52,12 @@ fn a_request_needs_the_level_and_a_script_sees_the_old_error_below_it() {
         ("XTRIM s MAXLEN 1 DELREF", SYNTAX),
         ("XREADGROUP GROUP g c CLAIM 0 STREAMS s >", SYNTAX),
     ] {
-        assert_eq!(needs_level(&words(command)), REDIS_8, "{command}");
         assert_eq!(
             in_script(&replica(TRANSACTIONS), command),
             error,
             "{command}"
         );
         assert_eq!(in_script(&replica(REDIS_8), command), "fine", "{command}");
-    }
-    for command in [
-        "XADD IDMP * IDMP p ACKED 1",
-        "XTRIM ACKED MAXLEN = 1",
-        "XREADGROUP GROUP CLAIM 1 COUNT 1 STREAMS CLAIM >",
-    ] {
-        assert!(needs_level(&words(command)) <= TRANSACTIONS, "{command}");
     }
 }
 

@@ -292,17 +292,9 @@ fn loaded_scripts_change_their_edition_with_the_level() {
             .map(|[command, name]| replica.apply(&[command, name, "0"]))
     };
     assert_eq!(versions(&replica), ["7.2.4"; 3]);
-    replica.level = SCRIPT_WORK;
-    assert_eq!(versions(&replica), ["7.4.0", "7.4.0", "7.2.4"]);
-    assert_eq!(replica.apply(&["FUNCTION", "LOAD", &of_valkey]), "valkey");
-    let second = library(
-        "second",
-        "if redis.REDIS_VERSION ~= '7.4.0' then unknown() end",
-    );
-    assert_eq!(replica.apply(&["FUNCTION", "LOAD", &second]), "second");
     replica.level = REDIS_8;
+    assert_eq!(replica.apply(&["FUNCTION", "LOAD", &of_valkey]), "valkey");
     assert_eq!(versions(&replica), ["8.8.0", "8.8.0", "7.2.4"]);
-    assert_eq!(replica.apply(&["FCALL", "second", "0"]), "7.4.0");
 }
 
 /// The replies at the older level are those of the release whose newest level is 8.

@@ -4,6 +4,12 @@ use commands::script;
 use resp::Writer;
 use storage::level::{Level, PREVIOUS};
 
+/// Why a node serves no data below [`PREVIOUS`], and what to do.
+pub const BELOW_FLOOR: [&str; 2] = [
+    "This node serves no data until all nodes are upgraded, because the cluster is from before 0.13.0.",
+    "Restart the other nodes with this version, and remove a lost node with RAFT.NODE REMOVE.",
+];
+
 /// The version of Redis that INFO, HELLO and RDB files report at this level. Clients choose commands by it, so it rises only when all
 /// members support those commands: see `docs/design/clients.md`. Scripts see the same version.
 pub fn redis_version(level: Level) -> &'static str {

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use base::process::version::BELOW_FLOOR;
 use bytes::{Bytes, BytesMut};
 use commands::budget::{self, TOO_LARGE_TO_LOAD};
 use commands::error::CommandError;
@@ -57,12 +58,6 @@ pub(super) const INDEXES_ARE_FULL: &str = "OOM command not allowed when search i
 
 /// The error for a write that would add more to the search indexes than fits.
 pub(super) const TOO_LARGE_TO_INDEX: &str = "OOM command not allowed because its values may take more memory in the search indexes than 'maxmemory' or 'command-max-memory' allows. Shorten them, or index them in fewer fields or indexes";
-
-/// Why a node serves no data below [`storage::level::PREVIOUS`], and what to do.
-pub const BELOW_FLOOR: [&str; 2] = [
-    "This node serves no data until all nodes are upgraded, because the cluster is from before 0.13.0.",
-    "Restart the other nodes with this version, and remove a lost node with RAFT.NODE REMOVE.",
-];
 
 /// Refusals that are final.
 #[derive(Clone, Debug, PartialEq, Eq)]

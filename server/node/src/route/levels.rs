@@ -3,12 +3,13 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use base::process::version::BELOW_FLOOR;
 use os::logging::Recurring;
 use storage::level::{Level, PREVIOUS, TYPED_CALLS};
 use storage::proto::command::Request;
 
 use super::Regions;
-use crate::region::failure::{BELOW_FLOOR, Failure, Refusal};
+use crate::region::failure::{Failure, Refusal};
 
 /// The time between two checks of the level.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);

@@ -14,7 +14,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base::config::directives::{self, Directive};
-use base::config::kind::Choice;
 use base::config::{Change, Conflict, backup};
 use bytes::Buf;
 use commands::error::{CommandError, CommandResult};

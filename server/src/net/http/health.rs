@@ -4,9 +4,9 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::process::version::BELOW_FLOOR;
 use futures_util::future::join_all;
 use node::region::Region;
-use node::region::failure::BELOW_FLOOR;
 use node::services::Shared;
 use node::services::members::AbsentNodes;
 use raftstore::{Member, Role};

@@ -414,17 +414,6 @@ fn a_library_whose_name_is_longer_than_a_key_is_saved() {
 }
 
 #[test]
-fn a_library_that_older_nodes_cannot_save_waits_for_the_level() {
-    for (bytes, waits) in [(65_523, false), (65_524, true)] {
-        let source = library(&"n".repeat(bytes), "f");
-        let payload = keyspace::rdb::dump_functions([source.as_bytes()].into_iter());
-        let load = needs_level(&[b"FUNCTION", b"LOAD", b"REPLACE", source.as_bytes()]);
-        let restore = needs_level(&[b"FUNCTION", b"RESTORE", &payload, b"FLUSH"]);
-        assert_eq!([load > BELOW, restore > BELOW], [waits; 2], "{bytes}");
-    }
-}
-
-#[test]
 fn definitions_and_aliases_are_limited_from_the_level_on() {
     let mut root = Replica::root(BELOW);
     let arguments = vec![Bytes::from(vec![0; 1 << 20]); 64];

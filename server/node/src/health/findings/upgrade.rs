@@ -1,12 +1,11 @@
 //! Unfinished upgrades. A hold is deliberate and may last for days, so it is no subject of alerts.
 
-use base::process::version::rollback_version;
+use base::process::version::{BELOW_FLOOR, rollback_version};
 use os::logging::named;
 use storage::proto::stats::Finding;
 
 use super::finding;
 use crate::health::report::Reports;
-use crate::region::failure::BELOW_FLOOR;
 use crate::services::Shared;
 
 /// Names the nodes that hold the upgrade, as long as a rollback is possible.

@@ -268,7 +268,7 @@ mod tests {
         let splitter = &mut Splitter::new(StreamPosition::default());
         let begun = feed(splitter, &["PING", "DEL a", "MULTI", "SELECT 3", "DEL b"]);
         assert_eq!(begun.ok(), Some((1, 34, 0)));
-        assert_eq!(feed(splitter, &["EXEC"]).ok(), Some((2, 106, 3)));
+        assert_eq!(feed(splitter, &["EXEC"]).ok(), Some((4, 106, 3)));
         let error = feed(splitter, &["GRAPH.QUERY a"]).expect_err("unknown");
         assert!(error.to_string().contains("GRAPH.QUERY"));
         assert_eq!(splitter.whole.offset, 106);

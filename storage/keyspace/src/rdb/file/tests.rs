@@ -172,7 +172,7 @@ fn streams_of_redis_8_keep_their_entries_and_deliveries() {
         assert_eq!(owners, [owner.as_bytes()]);
         // Older members refuse the type, whatever version the payload claims.
         assert!(!keys[0].has_payload());
-        assert!(rdb::restore(&keys[0].payload(), storage::level::TRANSACTIONS).is_err());
+        assert!(rdb::restore(&keys[0].payload(), storage::level::FIRST).is_err());
     }
 }
 
