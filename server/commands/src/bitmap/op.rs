@@ -14,8 +14,14 @@ use crate::cost::{BYTES_COMBINED, string_bytes};
 
 const NEWER_WORDS: &[&str] = &["DIFF", "DIFF1", "ANDOR", "ONE"];
 
-/// Combines two bytes.
-type Combine = fn(u8, u8) -> u8;
+/// Combines the bytes of a slice with those of another one. It takes slices, so that the compiler vectorizes each operation.
+type Combine = fn(&mut [u8], &[u8]);
+
+fn each(bytes: &mut [u8], others: &[u8], combine: impl Fn(u8, u8) -> u8) {
+    for (byte, other) in bytes.iter_mut().zip(others) {
+        *byte = combine(*byte, *other);
+    }
+}
 
 /// The operation of BITOP.
 #[derive(Clone, Copy)]
@@ -29,24 +35,30 @@ enum Operation {
     One,
 }
 
-const OR: Combine = |left, right| left | right;
+const OR: Combine = |left, right| each(left, right, |a, b| a | b);
 
 const OPERATIONS: [(&str, Operation); 8] = [
-    ("AND", Operation::Of(|left, right| left & right)),
+    (
+        "AND",
+        Operation::Of(|left, right| each(left, right, |a, b| a & b)),
+    ),
     ("OR", Operation::Of(OR)),
-    ("XOR", Operation::Of(|left, right| left ^ right)),
+    (
+        "XOR",
+        Operation::Of(|left, right| each(left, right, |a, b| a ^ b)),
+    ),
     ("NOT", Operation::Not),
     (
         "DIFF",
-        Operation::OthersWithFirst(|others, first| first & !others),
+        Operation::OthersWithFirst(|others, first| each(others, first, |a, b| b & !a)),
     ),
     (
         "DIFF1",
-        Operation::OthersWithFirst(|others, first| others & !first),
+        Operation::OthersWithFirst(|others, first| each(others, first, |a, b| a & !b)),
     ),
     (
         "ANDOR",
-        Operation::OthersWithFirst(|others, first| first & others),
+        Operation::OthersWithFirst(|others, first| each(others, first, |a, b| a & b)),
     ),
     ("ONE", Operation::One),
 ];
@@ -142,12 +154,13 @@ fn in_one(ctx: &mut WriteContext<'_, '_>, keys: &[&[u8]]) -> CommandResult<Vec<u
         let len = once.len().max(source.len());
         once.resize(len, 0);
         seen.resize(len, 0);
-        let mut both = once.iter_mut().zip(&mut seen);
+        let mut at = 0;
         for slice in source.slices(0..source.len()) {
-            for (byte, (once, seen)) in slice.iter().zip(&mut both) {
+            for ((once, seen), byte) in once[at..].iter_mut().zip(&mut seen[at..]).zip(slice) {
                 *once = (*once & !byte) | (byte & !*seen);
                 *seen |= byte;
             }
+            at += slice.len();
         }
     }
     Ok(once)
@@ -160,11 +173,10 @@ fn add(result: &mut Vec<u8>, source: StringRef<'_>, combine: Combine) {
     for slice in source.slices(0..source.len()) {
         let here;
         (here, together) = together.split_at_mut(slice.len());
-        for (byte, other) in here.iter_mut().zip(slice) {
-            *byte = combine(*byte, *other);
-        }
+        combine(here, slice);
     }
-    for byte in alone {
-        *byte = combine(*byte, 0);
+    let zeros = [0; 256];
+    for bytes in alone.chunks_mut(zeros.len()) {
+        combine(bytes, &zeros);
     }
 }

@@ -1,6 +1,6 @@
 //! The dense encoding: 6 bits for each register, the first in the lowest bits of the first byte.
 
-use super::REGISTERS;
+use super::{REGISTERS, Ranks};
 
 const BITS: usize = 6;
 const MASK: u16 = (1 << BITS) - 1;
@@ -36,10 +36,65 @@ pub(super) fn set(registers: &mut [u8], register: usize, rank: u8) {
     }
 }
 
+/// The steps from eight packed registers to eight bytes. Each moves the upper half of every group of bits up by this distance.
+const SPREADS: [(u64, u32); 3] = [
+    (0x0000_ffff_ff00_0000, 8),
+    (0x00ff_f000_00ff_f000, 4),
+    (0x0fc0_0fc0_0fc0_0fc0, 2),
+];
+
+/// The ranks of eight registers.
+fn unpack(packed: &[u8]) -> [u8; 8] {
+    let mut word = [0; 8];
+    word[..BITS].copy_from_slice(packed);
+    let spread = |word: u64, (upper, by): (u64, u32)| word & !upper | (word & upper) << by;
+    SPREADS
+        .into_iter()
+        .fold(u64::from_le_bytes(word), spread)
+        .to_le_bytes()
+}
+
+/// Raises `ranks` to those in the registers.
+pub(super) fn merge_into(ranks: &mut Ranks, registers: &[u8]) {
+    // Sixteen ranks fill a vector register.
+    let groups = registers.as_chunks::<{ 2 * BITS }>().0;
+    for (ranks, packed) in ranks.as_chunks_mut::<16>().0.iter_mut().zip(groups) {
+        let others = [unpack(&packed[..BITS]), unpack(&packed[BITS..])];
+        for (rank, other) in ranks.iter_mut().zip(others.as_flattened()) {
+            *rank = (*rank).max(*other);
+        }
+    }
+}
+
+/// Sets all registers. Every rank must fit into a register.
+pub(super) fn set_all(registers: &mut [u8], ranks: &Ranks) {
+    let gather = |word: u64, (upper, by): (u64, u32)| word & !(upper << by) | word >> by & upper;
+    let groups = registers.as_chunks_mut::<BITS>().0;
+    for (packed, ranks) in groups.iter_mut().zip(ranks.as_chunks().0) {
+        let word = SPREADS
+            .into_iter()
+            .rfold(u64::from_le_bytes(*ranks), gather);
+        packed.copy_from_slice(&word.to_le_bytes()[..BITS]);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::REGISTERS;
-    use super::{BYTES, get, set};
+    use super::{BYTES, get, merge_into, set, set_all};
+
+    #[test]
+    fn whole_words_give_the_same_ranks_as_single_registers() {
+        let rank = |register: usize| (register * register / 7 % 64) as u8;
+        let mut registers = vec![0xff; BYTES];
+        set_all(&mut registers, &std::array::from_fn(rank));
+        let mut ranks = [20; REGISTERS];
+        merge_into(&mut ranks, &registers);
+        for (register, merged) in ranks.into_iter().enumerate() {
+            assert_eq!(get(&registers, register), rank(register));
+            assert_eq!(merged, rank(register).max(20));
+        }
+    }
 
     #[test]
     fn registers_do_not_touch_each_other() {

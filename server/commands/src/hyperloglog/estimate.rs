@@ -7,11 +7,15 @@ const ALPHA: f64 = 0.721_347_520_444_481_7;
 
 /// Estimates the number of distinct elements from these ranks.
 pub(super) fn cardinality(ranks: &Ranks) -> u64 {
-    // Ranks of a corrupt string may be higher than any hash gives.
-    let mut counts = [0_u32; 64];
-    for rank in ranks {
-        counts[usize::from(*rank & 63)] += 1;
+    // Neighbours often have the same rank. In separate tables, their increments do not wait for each other.
+    let mut tables = [[0_u32; 64]; 4];
+    for ranks in ranks.as_chunks::<4>().0 {
+        for (table, rank) in tables.iter_mut().zip(ranks) {
+            // Ranks of a corrupt string may be higher than any hash gives.
+            table[usize::from(*rank & 63)] += 1;
+        }
     }
+    let counts: [u32; 64] = std::array::from_fn(|rank| tables.iter().map(|it| it[rank]).sum());
     let registers = REGISTERS as f64;
     let full = f64::from(counts[MAX_RANK]);
     let mut sum = registers * tau((registers - full) / registers);

@@ -124,9 +124,7 @@ fn empty() -> Vec<u8> {
 fn merge_into(ranks: &mut Ranks, bytes: &[u8]) -> CommandResult {
     let registers = &bytes[HEADER_BYTES..];
     if bytes[ENCODING_AT] == DENSE {
-        for (register, rank) in ranks.iter_mut().enumerate() {
-            *rank = (*rank).max(dense::get(registers, register));
-        }
+        dense::merge_into(ranks, registers);
         return Ok(());
     }
     sparse::each_run(registers, |from, to, value| {
@@ -310,9 +308,11 @@ fn pfmerge(
     let mut merged = merged.unwrap_or_else(empty);
     if any_dense {
         make_dense(&mut merged)?;
-    }
-    for (register, &rank) in ranks.iter().enumerate().filter(|(_, rank)| **rank > 0) {
-        raise(&mut merged, register, rank, sparse_max_bytes(ctx))?;
+        dense::set_all(&mut merged[HEADER_BYTES..], &ranks);
+    } else {
+        for (register, &rank) in ranks.iter().enumerate().filter(|(_, rank)| **rank > 0) {
+            raise(&mut merged, register, rank, sparse_max_bytes(ctx))?;
+        }
     }
     merged[STALE_AT] |= STALE;
     ctx.txn

@@ -243,6 +243,12 @@ impl Iter<'_> {
     pub fn offset(&self) -> usize {
         self.front
     }
+
+    /// The byte offset after the last remaining entry.
+    #[inline]
+    pub fn end_offset(&self) -> usize {
+        self.back
+    }
 }
 
 impl<'a> Iterator for Iter<'a> {

@@ -183,13 +183,13 @@ fn score_at(listpack: ListpackRef<'_>, at: usize) -> Option<f64> {
     entries.next().map(score::of_item)
 }
 
-/// Inserts a new member at its sorted position.
+/// Inserts a new member at its sorted position. Searches from the end, since scores often come in rising order.
 fn insert_flat(listpack: &mut Listpack, member: &[u8], score: f64) {
     let mut entries = listpack.as_ref().iter();
     let mut buffer = itoa::Buffer::new();
     let at = loop {
-        let at = entries.offset();
-        let (Some(other), Some(other_score)) = (entries.next(), entries.next()) else {
+        let at = entries.end_offset();
+        let (Some(other_score), Some(other)) = (entries.next_back(), entries.next_back()) else {
             break at;
         };
         let other = Member::Bytes(other.bytes(&mut buffer));
@@ -199,7 +199,7 @@ fn insert_flat(listpack: &mut Listpack, member: &[u8], score: f64) {
             score,
             Member::Bytes(member),
         )
-        .is_gt()
+        .is_le()
         {
             break at;
         }
