@@ -6,5 +6,6 @@ mod licences;
 mod manual;
 mod redisraft_regressions;
 mod sim;
+mod sweep;
 
 use modules as _;
