@@ -81,7 +81,7 @@ pub const NOTHING_TO_ADD_TO: Probe = Probe::new(3, |ctx, args| {
 });
 /// DEL, UNLINK: none of the keys exists.
 pub const NO_KEYS: Probe = Probe::new(2, no_keys);
-/// SETNX key value: the key exists.
+/// SETNX key value, MSETNX key value [key value ...]: one of the keys exists.
 pub const KEY_IS_THERE: Probe = Probe::new(3, key_is_there);
 /// SET key value NX, alone or with EX or PX and a positive number: the key exists.
 pub const LOCK_IS_HELD: Probe = Probe {
@@ -127,10 +127,15 @@ fn no_keys(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option<Unch
 }
 
 fn key_is_there(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option<Unchanged>> {
-    match args {
-        [_, key, ..] => Ok(ctx.view.exists(key)?.then_some(Unchanged::Integer(0))),
-        _ => Ok(None),
+    let (pairs, []) = args[1..].as_chunks() else {
+        return Ok(None);
+    };
+    for [key, _] in pairs {
+        if ctx.view.exists(key)? {
+            return Ok(Some(Unchanged::Integer(0)));
+        }
     }
+    Ok(None)
 }
 
 fn lock_is_held(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option<Unchanged>> {

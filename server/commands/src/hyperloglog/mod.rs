@@ -66,6 +66,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .probe(Probe::new(2, cached_count)),
     DataCommand::write(docs::PFADD, -2, HYPERLOGLOG, &[INSERT], pfadd)
         .effects(rules::same)
+        .probe(Probe::new(3, all_counted))
         .deny_oom()
         .fast(),
     DataCommand::write(docs::PFMERGE, -2, HYPERLOGLOG, MERGED, pfmerge)
@@ -208,6 +209,38 @@ fn pfadd(
     }
     out.integer(changed.into());
     Ok(())
+}
+
+/// The probe of PFADD. Replies if no element would raise its register.
+fn all_counted(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option<Unchanged>> {
+    let Some(object) = ctx.view.lookup(args[1])? else {
+        return Ok(None);
+    };
+    let Ok(bytes) = checked(&object, Budget::of(&ctx.view)) else {
+        return Ok(None);
+    };
+    let is_counted = |element: &&[u8]| {
+        let (register, rank) = hash::place(element);
+        rank_in(&bytes, register).is_ok_and(|held| held >= rank)
+    };
+    Ok(args[2..]
+        .iter()
+        .all(is_counted)
+        .then_some(Unchanged::Integer(0)))
+}
+
+/// The rank in a register of a checked HyperLogLog.
+fn rank_in(bytes: &[u8], register: usize) -> CommandResult<u8> {
+    let (registers, mut rank) = (&bytes[HEADER_BYTES..], 0);
+    if bytes[ENCODING_AT] == DENSE {
+        return Ok(dense::get(registers, register));
+    }
+    sparse::each_run(registers, |from, to, value| {
+        if (from..to).contains(&register) {
+            rank = value;
+        }
+    })?;
+    Ok(rank)
 }
 
 /// The estimate in the header of a checked HyperLogLog, unless it is stale.

@@ -89,6 +89,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .deny_oom(),
     DataCommand::write(docs::MSETNX, -3, STRING, NEW_PAIRS, set::msetnx)
         .effects(rules::same)
+        .probe(unchanged::KEY_IS_THERE)
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write(docs::MSETEX, -4, STRING, COUNTED_PAIRS, set::msetex)
