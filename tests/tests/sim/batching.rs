@@ -36,11 +36,12 @@ fn write_twice(world: &World, leader: u64, slow: u64) -> (u64, u64) {
 }
 
 #[test]
-fn entries_wait_only_for_a_follower_without_syncs_and_readers() {
+fn entries_wait_only_for_a_follower_without_readers() {
     for (durability, has_reader, unsent) in [
         (Durability::Buffered, false, 1),
         (Durability::Buffered, true, 0),
-        (Durability::Synced, false, 0),
+        (Durability::Synced, false, 1),
+        (Durability::Synced, true, 0),
     ] {
         let (world, [leader, _, slow]) = with_slow_follower(durability, has_reader);
         let found = write_twice(&world, leader, slow).1;

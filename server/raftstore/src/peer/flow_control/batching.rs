@@ -1,10 +1,11 @@
 //! Batches the appends to followers that the next commit does not need.
 //!
-//! With `appendfsync always`, the wait for the disk makes entries large. In the other modes they are tiny, and waking a follower costs more
-//! than its work. So a busy leader sends each entry at once only to the fastest majority. The other voters get one append every
-//! `INTERVAL_NS`. If a fast follower stalls, one of these acknowledges first, and takes its place.
+//! Waking a follower for a small entry, and syncing it there, costs more than the entry's work. So a busy leader sends each entry at once
+//! only to the fastest majority. The other voters get one append every `INTERVAL_NS`. If a fast follower stalls, one of these acknowledges
+//! first, and takes its place. A slow disk makes entries large anyway, and its syncs vary too much to rely on one follower.
 //!
-//! For Raft, that is only a slow network. A follower agrees in each response, unless clients of its node read or listen.
+//! For Raft, that is only a slow network. A follower agrees in each response, unless its disk is slow, or clients of its node
+//! read or listen.
 //!
 //! Batches end with the leadership. Their entries are in the log, so Raft treats a lost batch like any lost append. A follower that has just
 //! joined, or runs a version without batches, has not agreed, and gets each entry at once.
@@ -89,9 +90,13 @@ impl Batching {
 impl Peer {
     /// Whether this follower agrees to get its entries in batches.
     pub(crate) fn accepts_batches(&self, now: Now) -> bool {
-        !self.waits_for_disk()
+        !self.waits_for_slow_disk()
             && !self.notices.has_listeners
             && now.monotonic_ns >= self.flow.has_readers_until_ns
+    }
+
+    fn waits_for_slow_disk(&self) -> bool {
+        self.waits_for_disk() && self.unpersisted.is_disk_slow
     }
 
     /// Takes a batch that must leave now.
@@ -102,14 +107,15 @@ impl Peer {
     /// Notes a response to an append of this leader's term. Call it before Raft sees the response.
     pub(crate) fn note_acknowledgement(&mut self, response: &Message, accepts_batches: bool) {
         let (raft, from) = (&self.raft, response.from);
-        if self.waits_for_disk() || !self.voters().contains(&from) {
+        if !self.voters().contains(&from) {
             return;
         }
+        let agrees = accepts_batches && !self.waits_for_slow_disk();
         let Some(leader) = &mut self.leader else {
             return;
         };
         let batching = &mut leader.flow.batching;
-        batching.followers.entry(from).or_default().agrees = accepts_batches;
+        batching.followers.entry(from).or_default().agrees = agrees;
         if !response.reject && response.index > raft.raft_log.committed {
             batching.fastest.retain(|id| *id != from);
             batching.fastest.push_front(from);
