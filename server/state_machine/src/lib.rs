@@ -610,7 +610,7 @@ impl Execution<'_, '_> {
         current: &mut usize,
     ) -> storage::Result<()> {
         if window.len() >= WARM_FROM {
-            // The first argument is nearly always the key. Prefetching a wrong key does no harm.
+            // Prefetching a wrong key does no harm.
             self.txn.select(database(requests[window[0].0].db)?);
             self.txn
                 .warm_commands(window.iter().filter_map(|(_, args)| ahead(args)));
@@ -782,7 +782,14 @@ fn began_ms(request: &Request) -> Option<u64> {
 
 /// The key and the further arguments of a command, for prefetching.
 pub fn ahead<'a>(args: &'a [&'a [u8]]) -> Option<Ahead<'a>> {
-    let (key, args) = args.get(1..)?.split_first()?;
+    let begins_with = |name: &[u8]| {
+        args[0]
+            .get(..name.len())
+            .is_some_and(|it| it.eq_ignore_ascii_case(name))
+    };
+    // The keys of a script follow its name and their number. A lookup of the command would cost more than this guess.
+    let is_script = args.len() > 3 && (begins_with(b"eval") || begins_with(b"fcall"));
+    let (key, args) = args.get(if is_script { 3 } else { 1 }..)?.split_first()?;
     Some((key, args))
 }
 
