@@ -57,8 +57,8 @@ fn answer_call(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
     let from = StoreId(request.origin.unwrap_or_default().store_id);
     let region = RegionId(request.region);
     let call = RegionCall::decode(request.commands);
-    if let Some(RegionCall::ReadIndex(_, method)) = &call
-        && let Some(answer) = shared.regions.read_index(region)
+    if let Some(RegionCall::ReadIndex(voucher, method)) = &call
+        && let Some(answer) = shared.regions.read_index(region, *voucher)
     {
         return reply(Ok(method.respond(answer)));
     }

@@ -291,6 +291,16 @@ pub struct UsersMessage {
     pub version: u64,
     #[prost(bytes = "bytes", tag = "3")]
     pub table: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "4")]
+    pub voucher: ::core::option::Option<Voucher>,
+}
+/// A node's word that it still followed the leader of this term when it asked. It counts like the response to a heartbeat. Never in the log.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Voucher {
+    #[prost(uint64, tag = "1")]
+    pub store_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
 }
 /// CLIENT PAUSE, or CLIENT UNPAUSE if it `ends` the pause.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

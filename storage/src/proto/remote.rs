@@ -58,7 +58,7 @@ pub mod question {
         ReplicaState(super::super::shard::Empty),
         /// ReadIndex
         #[prost(message, tag = "16")]
-        ReadIndex(super::super::shard::Empty),
+        ReadIndex(super::super::command::Voucher),
         /// HeldPages
         #[prost(message, tag = "17")]
         HeldQueries(super::HeldQueries),

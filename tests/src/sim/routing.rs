@@ -260,10 +260,15 @@ impl Store {
         let is_tried = is_plain && route.remote().is_none() && !sender.is_retry();
         let leader = route.leader().filter(|it| is_tried && *it != self.id)?;
         let (region, sabotage) = (route.region(), self.scene.options.sabotage);
+        let voucher = self.inspect(region, |it| it.router.lease().voucher(self.id))?;
         let question = self.call(leader, async move |leader| {
             let is_careless = sabotage == Sabotage::ReadIndexWithoutLease;
             leader.leads(region).then_some(())?;
-            if !leader.has_lease(region) && !is_careless {
+            let now_ns = leader.now().monotonic_ns;
+            let is_vouched = leader.inspect(region, |it| {
+                it.router.lease().is_vouched_at(voucher, now_ns)
+            })?;
+            if !leader.has_lease(region) && !is_vouched && !is_careless {
                 leader.pass(Barrier::Visible, region).await.ok()?;
             }
             Some(leader.machine(region)?.last_begun())

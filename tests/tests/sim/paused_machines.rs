@@ -1,6 +1,6 @@
 //! Virtual machines whose clocks stop while their host pauses them. Leases then allow stale reads, and `read-leases no` does not.
 
-use tests::sim::{Options, Summary, Topology, World, swarm};
+use tests::sim::{Client, Options, Outcome, Summary, Topology, World, swarm};
 
 use super::sabotage::{NOT_LINEARIZABLE, assert_noticed_in};
 
@@ -42,6 +42,56 @@ fn run_with_stopping_clocks(seed: u64, read_leases: bool) -> Summary {
 fn a_leader_that_wakes_reads_an_old_value_only_with_leases() {
     assert_eq!(read_after_pause(true), Some(Some(1)));
     assert_eq!(read_after_pause(false), None);
+}
+
+fn without_leases(stores: u64) -> World {
+    World::new(Options {
+        stores,
+        read_leases: false,
+        pauses_stop_clocks: true,
+        ..Options::new(1)
+    })
+}
+
+#[test]
+fn a_follower_reads_in_one_round_trip_if_it_is_a_majority_with_the_leader() {
+    const TRIP_MS: u64 = 20;
+    for (stores, trips) in [(2, 1), (3, 1), (4, 2), (5, 2)] {
+        let world = without_leases(stores);
+        let leader = world.elect();
+        world.write(leader, 0, 1);
+        world.set_latency(TRIP_MS / 2);
+        world.run_ms(500);
+        let asked_ms = world.true_ms();
+        let read = world.ask(leader % stores + 1, 0, Client::Read);
+        world.run_until(500, "an answer", |world| !world.is_waiting(read));
+        assert_eq!(world.outcome(read), Some(Outcome::Value(Some(1))));
+        assert_eq!(
+            (world.true_ms() - asked_ms) / TRIP_MS,
+            trips,
+            "{stores} nodes"
+        );
+    }
+}
+
+#[test]
+fn a_follower_that_wakes_with_its_leader_in_a_minority_reads_no_old_value() {
+    let world = without_leases(5);
+    let old = world.elect();
+    world.write(old, 0, 1);
+    world.run_ms(100);
+    let (follower, wakes_ms) = (old % 5 + 1, world.true_ms() + PAUSE_MS);
+    let others = Vec::from_iter((1..=5).filter(|it| ![old, follower].contains(it)));
+    for store in [old, follower] {
+        world.pause(store, PAUSE_MS);
+        world.separate(store, &others);
+    }
+    world.run_until(PAUSE_MS, "a successor", |world| world.leader() != Some(old));
+    world.write(world.elect(), 0, 2);
+    world.run_ms(wakes_ms + 1 - world.true_ms());
+    let read = world.ask(follower, 0, Client::Read);
+    world.run_ms(200);
+    assert!(world.is_waiting(read), "{:?}", world.outcome(read));
 }
 
 #[test]

@@ -81,11 +81,22 @@ impl PipelineRunner<'_> {
         version: u64,
     ) -> Option<RouteResult> {
         let shared = self.shared;
-        let (is_confirmed, ran) = join(
-            users::try_confirm(shared),
+        let (root, run) = (
+            shared.regions.root(),
             shared.regions.run(batch, Reads::Leader),
-        )
-        .await;
+        );
+        let (is_confirmed, ran) =
+            if !shared.regions.is_sharded() && root.may_read_as_follower(batch) {
+                // The read makes this replica execute the Root's log, which has the users and the pause.
+                let (arrival_ns, ran) = (self.arrival.ns(), run.await);
+                let has_passed = root.has_passed_barrier_since(arrival_ns);
+                (
+                    has_passed || (ran.is_ok() && users::try_confirm(shared).await),
+                    ran,
+                )
+            } else {
+                join(users::try_confirm(shared), run).await
+            };
         let is_unchanged =
             shared.store.users.version() == version && shared.store.pause.mode().is_none();
         // An error reveals no data, and another attempt would wait for a leader again.

@@ -1,9 +1,9 @@
 //! Linearizable reads on a follower's own memory.
 //!
 //! The follower asks the leader for a [`ReadIndex`]: its newest entry, and its time. One question serves all reads that an I/O thread has
-//! gathered, and is sent after the last of them has arrived. The leader answers under its lease, with no lock on the data and without its
-//! store thread. Without a lease it first passes a barrier. The follower executes its log up to that entry, and runs the reads at the
-//! leader's time.
+//! gathered, and is sent after the last of them has arrived. The leader answers with no lock on the data and without its store thread, if
+//! its lease or the follower's [`Voucher`] proves that it leads. Otherwise it first passes a barrier. The follower executes its log up to
+//! that entry, and runs the reads at the leader's time.
 //!
 //! This is only an attempt. The caller sends the reads to the leader in these cases:
 //!
@@ -30,9 +30,8 @@ use keyspace::skew::ClockSkew;
 use raftstore::clock::monotonic_ns;
 use storage::ids::{DbIndex, LogIndex, Term};
 use storage::level::{self, Level};
-use storage::proto::command::Request;
+use storage::proto::command::{Request, Voucher};
 use storage::proto::remote::ReadIndex;
-use storage::proto::shard::Empty;
 use tokio::sync::SetOnce;
 use tokio::task::spawn_local;
 use tokio::time::timeout;
@@ -96,9 +95,12 @@ impl Backoff {
 }
 
 impl Region {
-    /// The leader's answer to a follower that is about to read. `None` without the lease.
-    pub fn read_index(&self) -> Option<ReadIndex> {
-        self.under_lease(|| self.newest_entry())
+    /// The leader's answer to a follower that is about to read. `None` without a proof that this node leads.
+    pub fn read_index(&self, voucher: Voucher) -> Option<ReadIndex> {
+        read::checked(
+            || self.has_lease() || self.is_vouched_for(voucher),
+            || self.newest_entry(),
+        )
     }
 
     /// Like [`Self::read_index`], after a barrier. `None` unless this node leads.
@@ -188,6 +190,7 @@ impl Region {
     async fn run_round(self: Arc<Self>, round: Round) {
         OPEN_ROUNDS.with_borrow_mut(|open| open.retain(|(_, it)| !Rc::ptr_eq(it, &round)));
         let end = |result| round.set(result).expect("only this task ends the round");
+        let began_ns = monotonic_ns();
         let Some(at) = self.ask_for_read_index().await else {
             self.back_off();
             return end(None);
@@ -209,13 +212,14 @@ impl Region {
             }
         }
         self.backoff.succeed();
+        self.freshness.prove(began_ns);
         end(Some(at));
     }
 
     async fn ask_for_read_index(&self) -> Option<ReadIndex> {
         let mut leaders = self.subscribe_leader();
         let leader = (*leaders.borrow_and_update()).filter(|it| *it != self.store.id)?;
-        let question = remote::get_read_index(self.id, Empty {});
+        let question = remote::get_read_index(self.id, self.voucher());
         tokio::select! {
             biased;
             answer = question.call_gathered(&self.store, leader) => answer.ok(),

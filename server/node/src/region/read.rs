@@ -58,7 +58,7 @@ impl ReadProof {
 }
 
 #[inline(always)]
-fn checked<T>(is_proven: impl Fn() -> bool, read: impl FnOnce() -> T) -> Option<T> {
+pub(super) fn checked<T>(is_proven: impl Fn() -> bool, read: impl FnOnce() -> T) -> Option<T> {
     if !is_proven() {
         return None;
     }
@@ -103,7 +103,7 @@ impl Region {
         })
     }
 
-    /// Whether a [`Self::barrier`] that began after this reading of the monotonic clock is over.
+    /// Whether a [`Self::barrier`] or a round of follower reads has succeeded that began after this reading of the monotonic clock.
     pub(crate) fn has_passed_barrier_since(&self, since_ns: u64) -> bool {
         self.freshness.is_proven_since(since_ns)
     }

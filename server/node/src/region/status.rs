@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use keyspace::dataset::Dataset;
 use parking_lot::RwLockReadGuard;
+use raftstore::clock::monotonic_ns;
 use raftstore::{Leadership, Status};
 use state_machine::{EventQueue, LongRun, MemoryOnlyStatus, PendingRequests};
 use storage::ids::{LogIndex, StoreId};
 use storage::level::Level;
+use storage::proto::command::Voucher;
 use storage::proto::command::{Lack, RaftCmdResponse};
 use storage::proto::store::{LinkState, Primary};
 use tokio::sync::watch;
@@ -50,6 +52,16 @@ impl Region {
     #[inline]
     pub fn has_lease(&self) -> bool {
         self.router.lease().is_valid()
+    }
+
+    /// What this replica sends along when it asks its leader on behalf of requests that have already arrived.
+    pub fn voucher(&self) -> Voucher {
+        self.router.lease().voucher(self.store.id)
+    }
+
+    /// Whether it certainly leads, as far as the requests of a follower's voucher are concerned.
+    pub fn is_vouched_for(&self, voucher: Voucher) -> bool {
+        self.router.lease().is_vouched_at(voucher, monotonic_ns())
     }
 
     /// Whether it leads, has lately heard from a majority, and has begun no transfer. This is no proof for a read.

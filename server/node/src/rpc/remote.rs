@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use bytes::Bytes;
 use prost::Message;
 use storage::ids::RegionId;
-use storage::proto::command::{Origin, StoreSettings, UsersMessage};
+use storage::proto::command::{Origin, StoreSettings, UsersMessage, Voucher};
 use storage::proto::remote::node_query::Topic;
 use storage::proto::remote::question::About;
 use storage::proto::remote::remote_snapshot_query::Of;
@@ -60,7 +60,7 @@ questions!(RegionCall from About in std::convert::identity, {
     Fits => data_fits(u64) -> bool,
     Link => get_link(Empty) -> pb::PrimaryInfo,
     ReplicaState => get_replica_state(Empty) -> pb::ReplicaState,
-    ReadIndex => get_read_index(Empty) -> pb::ReadIndex,
+    ReadIndex => get_read_index(Voucher) -> pb::ReadIndex,
     HeldQueries => read_held(pb::HeldQueries) -> pb::HeldPages,
     ..RemoteSnapshotQuery,
     ..NodeQuery,

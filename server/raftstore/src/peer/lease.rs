@@ -2,10 +2,11 @@
 //! [`crate::shared::lease`] explains why that is safe.
 
 use raft::eraftpb::{Message, MessageType};
+use storage::proto::command::Voucher;
 
 use crate::config::PeerConfig;
 use crate::peer::leader::LeaderState;
-use crate::peer::{Peer, asks_for_a_vote};
+use crate::peer::{Peer, asks_for_a_vote, store_of};
 use crate::time::clock::Now;
 
 /// The context that the `raft` crate gives to the votes of a transfer of leadership.
@@ -68,11 +69,25 @@ impl Peer {
         let Some(leader) = &self.leader else {
             return self.lease.set(0);
         };
+        self.lease.set_sufficient(self.sufficient_vouchers());
         let until_ns = self.lease_end_ns(leader, now);
         match leader.tenure.has_begun_transfer() || self.has_notified_ahead() {
             true => self.lease.set_suspended(until_ns),
             false => self.lease.set(until_ns),
         }
+    }
+
+    /// The vouchers of the voters that each form a majority with this leader.
+    fn sufficient_vouchers(&self) -> [Option<Voucher>; 2] {
+        let (voters, me) = (&self.roles.voters, self.config.peer.get());
+        if voters.len() > 3 || !voters.contains(&me) || !self.roles.outgoing.is_empty() {
+            return [None; 2];
+        }
+        let mut others = voters.iter().filter(|id| **id != me).map(|id| Voucher {
+            store_id: store_of(*id).get(),
+            term: self.raft.term,
+        });
+        [others.next(), others.next()]
     }
 
     /// When the lease ends, ignoring any suspension; 0 without a lease.

@@ -336,11 +336,6 @@ impl Peer {
         Term(self.raft.term)
     }
 
-    /// The time by which keys expire.
-    pub fn logical_time(&self) -> Arc<LogicalTime> {
-        self.time.clone()
-    }
-
     /// The node of the leader that this Peer knows.
     pub fn leader_store(&self) -> Option<StoreId> {
         Some(self.raft.leader_id)
@@ -362,6 +357,7 @@ impl Peer {
     pub fn stop(&mut self) {
         self.stopped = true;
         self.lease.set(0);
+        self.lease.set_followed_term(0);
         self.pending_proposals.refuse(&Error::Stopped);
         self.parked.refuse(&Error::Stopped);
         self.uncommitted.give_up(None);
@@ -495,6 +491,8 @@ impl Peer {
             return;
         }
         let before = std::mem::replace(&mut self.seen, seen);
+        let follows = seen.role == StateRole::Follower && seen.leader != 0 && !self.stopped;
+        (self.lease).set_followed_term(if follows { seen.term } else { 0 });
         if matches!(seen.role, StateRole::PreCandidate | StateRole::Candidate) {
             self.election.on_campaign();
         }

@@ -14,9 +14,16 @@
 //!
 //! A virtual machine's clocks stop while its host pauses it, so a lease can outlast an election there. With `read-leases no`, only the lease
 //! of a single voter is valid, which needs no clock.
+//!
+//! A [`Voucher`] needs no clock either. With two or three voters, a follower and the leader are a majority. If both were in the leader's term
+//! after a read had arrived at the follower, no later leader was elected before that read.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use storage::ids::StoreId;
+use storage::proto::command::Voucher;
 
 use crate::time::clock::monotonic_ns;
 
@@ -49,6 +56,10 @@ pub struct Lease {
     /// The end of the lease, even while it is suspended.
     lease_end_ns: AtomicU64,
     read_leases: ReadLeases,
+    /// The term in which this replica follows a leader; 0 if it follows none.
+    followed_term: AtomicU64,
+    /// The vouchers that prove this replica's leadership, each by itself.
+    sufficient: Mutex<[Option<Voucher>; 2]>,
 }
 
 impl Lease {
@@ -104,6 +115,30 @@ impl Lease {
             u64::MAX => u64::MAX,
             until => until.saturating_sub(monotonic_ns()),
         }
+    }
+
+    /// The voucher of this replica, which is on the node `own`. Take it after the requests that it is to serve have arrived.
+    pub fn voucher(&self, own: StoreId) -> Voucher {
+        Voucher {
+            store_id: own.get(),
+            term: self.followed_term.load(Ordering::SeqCst),
+        }
+    }
+
+    /// Whether a voucher proves as much as the lease would, for the requests that it was taken for.
+    pub fn is_vouched_at(&self, voucher: Voucher, now_ns: u64) -> bool {
+        // In this order: the vouchers of a term stay after its end.
+        now_ns < self.valid_until_ns.load(Ordering::Acquire)
+            && self.sufficient.lock().contains(&Some(voucher))
+    }
+
+    /// Call it before any message of a later term leaves.
+    pub(crate) fn set_followed_term(&self, term: u64) {
+        self.followed_term.store(term, Ordering::SeqCst);
+    }
+
+    pub(crate) fn set_sufficient(&self, vouchers: [Option<Voucher>; 2]) {
+        *self.sufficient.lock() = vouchers;
     }
 
     /// Publishes the end of the lease; 0 revokes it.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use state_machine::Outcome;
 use storage::ids::{LogIndex, RegionId, StoreId, Term};
-use storage::proto::command::RaftCmdResponse;
+use storage::proto::command::{RaftCmdResponse, Voucher};
 use storage::proto::remote::outcome_reply::Is;
 use storage::proto::remote::{
     self as pb, LeaderInfo, LeaderQuery, OutcomeQuery, PrimaryInfo, Scripts, SlotBatch,
@@ -97,10 +97,10 @@ impl Regions {
         })
     }
 
-    /// The answer to a follower that is about to read. Does not block. `None` without the lease, and during a long script.
-    pub fn read_index(&self, id: RegionId) -> Option<pb::ReadIndex> {
+    /// The answer to a follower that is about to read. Does not block. `None` without a proof, and during a long script.
+    pub fn read_index(&self, id: RegionId, voucher: Voucher) -> Option<pb::ReadIndex> {
         self.check_busy().ok()?;
-        self.get(id)?.read_index()
+        self.get(id)?.read_index(voucher)
     }
 
     /// This node's replica, once it has everything that was acknowledged.

@@ -33,7 +33,7 @@ use futures_util::stream::FuturesUnordered;
 use keyspace::dataset::StoredUsers;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::level::PREVIOUS;
-use storage::proto::command::{Request, UsersAction, UsersMessage};
+use storage::proto::command::{Request, UsersAction, UsersMessage, Voucher};
 use tokio::time::{Instant, sleep, timeout};
 
 pub use self::secrets::{confirm_caller, withhold_secrets};
@@ -255,12 +255,18 @@ async fn fetch_from_any(shared: &Shared, is_asked: impl Fn(&Target) -> bool) -> 
 }
 
 /// Waits until this node's replica of a Region has all acknowledged changes of users.
-async fn catch_up_by(shared: &Shared, id: RegionId) -> Result<(), raftstore::Error> {
+async fn catch_up_by(
+    shared: &Shared,
+    id: RegionId,
+    voucher: Option<Voucher>,
+) -> Result<(), raftstore::Error> {
     let region = shared
         .regions
         .get(id)
         .ok_or(raftstore::Error::RegionNotFound)?;
-    region.until_current().await?;
+    if !voucher.is_some_and(|it| region.is_vouched_for(it)) {
+        region.until_current().await?;
+    }
     // A change may skip a Region without slots.
     match id == FIRST_REGION || !region.shard().slots().is_empty() {
         true => Ok(()),
@@ -276,13 +282,17 @@ async fn fetch_from(
     let (region, begun_ns) = (target.id(), monotonic_ns());
     let leader = leader.ok_or(AGAIN)?;
     if leader == shared.store.id {
-        catch_up_by(shared, region).await?;
+        catch_up_by(shared, region, None).await?;
     } else {
         let known = StoredUsers {
             version: shared.store.users.version(),
             ..StoredUsers::default()
         };
-        let question = sync_users(region, message(UsersAction::Fetch, known));
+        let fetch = UsersMessage {
+            voucher: target.replica().map(|it| it.voucher()),
+            ..message(UsersAction::Fetch, known)
+        };
+        let question = sync_users(region, fetch);
         let asked = question.call(&shared.store, leader);
         let answer = target.answer_of(leader, asked).await?;
         (answer.pause).inspect(|known| pause::learn(&shared.store, known));
@@ -310,6 +320,7 @@ fn message(action: UsersAction, StoredUsers { version, table }: StoredUsers) -> 
         action: action.into(),
         version,
         table,
+        voucher: None,
     }
 }
 
@@ -331,7 +342,7 @@ pub async fn answer(
         until_connections_follow(shared).await;
         None
     } else {
-        catch_up_by(shared, region).await?;
+        catch_up_by(shared, region, message.voucher).await?;
         shared.store.users.newer_than(version)
     };
     Ok(UsersAnswer {
