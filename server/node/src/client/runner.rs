@@ -614,10 +614,10 @@ impl<'c> PipelineRunner<'c> {
     }
 }
 
-/// Waits until the node can run data commands. The lack of a leader is reported first, because only a leader raises the level.
+/// Waits until the node can run data commands. A new cluster reports that it has no leader, instead of its level.
 async fn until_available(shared: &Shared) -> CommandResult {
     let confirmed = users::confirm(shared).await;
-    if confirmed.is_ok() || shared.regions.root().leader().is_some() {
+    if confirmed.is_ok() || shared.regions.is_of_older_release() {
         shared.regions.until_floor().await?;
     }
     confirmed

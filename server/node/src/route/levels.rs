@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use base::process::version::BELOW_FLOOR;
 use os::logging::Recurring;
-use storage::level::{Level, PREVIOUS, TYPED_CALLS};
+use storage::level::{FIRST, Level, PREVIOUS, TYPED_CALLS};
 use storage::proto::command::Request;
 
 use super::Regions;
@@ -24,6 +24,11 @@ impl Regions {
         !self.root.machine().has_level(PREVIOUS) && self.store.cluster_identity.settled().is_none()
     }
 
+    /// Whether the cluster is below the floor, and not merely new. Its older nodes may be unable to talk to this one.
+    pub fn is_of_older_release(&self) -> bool {
+        self.is_below_floor() && (self.root.leader().is_some() || self.root.level() > FIRST)
+    }
+
     /// Waits for the floor, for `election-hold-ms` at most.
     pub async fn until_floor(&self) -> Result<(), Failure> {
         static REFUSED: Recurring = Recurring::new();
@@ -31,7 +36,7 @@ impl Regions {
         while self.is_below_floor() {
             if Instant::now() < deadline {
                 tokio::time::sleep(POLL_INTERVAL).await;
-            } else if self.root.leader().is_none() {
+            } else if !self.is_of_older_release() {
                 return Err(Failure::Refused(Refusal::NoLeader(
                     self.store.election_hold(),
                 )));

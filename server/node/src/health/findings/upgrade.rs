@@ -27,8 +27,7 @@ pub fn of_held_upgrade(shared: &Shared, reports: &Reports) -> Option<Finding> {
 
 /// The cluster waits for its last nodes of an older release.
 pub(super) fn of_floor(shared: &Shared) -> Option<Finding> {
-    let regions = &shared.regions;
-    (regions.is_below_floor() && regions.root().leader().is_some()).then(|| {
+    shared.regions.is_of_older_release().then(|| {
         let [problem, advice] = BELOW_FLOOR;
         finding(problem, advice)
     })
