@@ -1,6 +1,5 @@
 //! The commands and options of Redis 8 and Valkey 9 wait for their level.
 
-use node::region::batch::needs_level;
 use storage::level::{Level, PAGED_TYPES, REDIS_8, REDIS_8_10, TRANSACTIONS};
 
 use super::script_work::Replica;

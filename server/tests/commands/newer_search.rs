@@ -1,6 +1,5 @@
 //! The search commands and options of Redis 8.10 wait for their level.
 
-use node::region::batch::needs_level;
 use storage::level::{Level, REDIS_8_10, SEARCH_PAGES};
 
 use super::script_work::Replica;

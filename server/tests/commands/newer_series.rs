@@ -1,6 +1,5 @@
 //! The commands, options and replies that Redis 8.10 has added to time series wait for their level.
 
-use node::region::batch::needs_level;
 use storage::level::{Level, REDIS_8_10};
 
 use super::script_work::Replica;

@@ -2,7 +2,6 @@
 
 use commands::table::data_commands;
 use commands::waiting::Want;
-use node::region::batch::needs_level;
 use storage::level::{DROPPED_CLAIMS, EXACT_STREAMS, Level, REDIS_8, TRANSACTIONS};
 
 use super::script_work::Replica;

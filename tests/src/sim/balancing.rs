@@ -86,7 +86,8 @@ impl Store {
             if at_rest.as_ref() == Some(&state) && root.map().is_balanced {
                 continue;
             }
-            let decide = || placement::next_step(&root, &state.2, regions, now.wall_ms);
+            let now_ms = self.inspect(FIRST_REGION, |it| it.router.time().at(now))?;
+            let decide = || placement::next_step(&root, &state.2, regions, now_ms);
             match scene.meter.time_decision(decide) {
                 Some(task) => {
                     let action = action_of(task, &status, scene.batch_slots.get());

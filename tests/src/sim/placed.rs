@@ -118,10 +118,11 @@ impl World {
         assert_eq!((self.age() - begun).as_secs(), 0, "a Store has lagged");
     }
 
-    /// The Region that has a register.
+    /// The Region that has a register. The Root, if no node runs that could tell.
     pub fn region_of(&self, key: u8) -> u64 {
         let slot = slot_of(key_name(key).as_bytes());
-        self.scene.running()[0].root().owners().of(slot).region
+        let running = self.scene.running();
+        (running.first()).map_or(FIRST_REGION.get(), |it| it.root().owners().of(slot).region)
     }
 
     /// The nodes that have a replica of a Region.

@@ -122,11 +122,9 @@ fn a_change_of_members_does_not_wait_behind_slowed_writers() {
     let mut joining = Joining::begin(8, 600_000);
     joining.write_until_slowed();
     let (world, leader) = (&mut joining.world, joining.sender);
-    let last = (0..20)
-        .map(|value| world.invoke(leader, 4, Client::Write(value)))
-        .last();
+    let writes = Vec::from_iter((0..20).map(|value| world.invoke(leader, 4, Client::Write(value))));
     world.run_ms(200);
-    assert_eq!(last.and_then(|id| world.outcome(id)), None);
+    assert_eq!(world.outcome(writes[19]), None);
     world.change(leader, &[(Remove, joining.new)]);
     world.run_until(500, "nobody sends", |it| it.snapshot_senders().is_empty());
 }

@@ -192,10 +192,7 @@ mod tests {
         let names = names.chain(documented().map(|row| row.spec.name));
         let levels: Vec<_> = names.filter_map(level_of).collect();
         let known = |at| levels.iter().filter(|level| level.0 <= at).count();
-        assert_eq!(
-            [2, 3, 4, 5, 6, 7, 8].map(known),
-            [329, 347, 381, 381, 381, 381, 383]
-        );
+        assert_eq!([0, 6].map(known), [308, 381]);
     }
 
     #[test]

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use base::acl::{ChannelsDefault, CommandDirectory, Users};
 use bytes::{Bytes, BytesMut};
 use keyspace::dataset::{Dataset, DatasetOptions, Registered, SearchIndex, Txn};
-use node::region::batch::needs_level;
 use parking_lot::RwLock;
 use prost::Message;
 use state_machine::{Machine, framing};

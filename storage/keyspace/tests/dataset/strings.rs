@@ -6,7 +6,6 @@ use keyspace::dataset::{Expiry, KeyNeed, Selection, Txn};
 use keyspace::types::{Encoding, Limits};
 use proptest::prelude::*;
 use storage::ids::DbIndex;
-use storage::level::Level;
 
 use super::support::Bench;
 
@@ -269,7 +268,9 @@ fn strings_are_not_chunked_until_all_members_know_chunks() {
     };
     append(&mut bench);
     assert_eq!(encoding(&bench), Some(Encoding::Raw));
-    bench.entry(0, |txn| txn.raise_level(Level(3))).unwrap();
+    bench
+        .entry(0, |txn| txn.raise_level(storage::level::LARGE_VALUES))
+        .unwrap();
     assert_eq!(encoding(&bench), Some(Encoding::Raw), "until it is changed");
     append(&mut bench);
     assert_eq!(encoding(&bench), Some(Encoding::Chunks));
