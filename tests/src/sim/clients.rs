@@ -1,27 +1,23 @@
-//! Clients that stay connected to one node: pipelines, MSET and MGET over several slots, WATCH, and transfers between accounts.
+//! Clients that stay connected to one node: pipelines, MSET and MGET over several slots, and transfers between accounts.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use base::session::Reads;
+use base::session::SessionWatch;
 use bytes::BytesMut;
-use keyspace::dataset::Watch;
 use node::region::batch::CommandBatch;
 use node::region::failure;
-use node::route::sender::{Destination, Purpose, Route};
-use prost::Message;
+use node::route::RouteResult;
 use resp::{Frame, FrameDecoder};
 use state_machine::framing;
-use storage::ids::{LogIndex, StoreId};
-use storage::proto::command::{Request, Transaction, WatchedKey};
-use storage::shard::slot_of;
+use storage::ids::StoreId;
+use storage::proto::command::Request;
 
 use super::accounts::{ACCOUNTS, account};
 use super::client::{self, key_name};
-use super::replica::Running;
 use super::scene::Scene;
 use super::store::Store;
-use super::{Client, Outcome, Sabotage};
+use super::{Client, Outcome};
 
 /// Registers in use, each in a slot of its own.
 pub(super) const REGISTERS: u8 = 8;
@@ -40,26 +36,13 @@ pub(super) const UNDONE_SCRIPT: &str = "local old = redis.call('getset', ARGV[1]
 
 /// A pipeline of commands whose arguments have no spaces.
 pub(super) fn request_of(db: u32, lines: &[String]) -> Request {
-    let mut commands = BytesMut::new();
-    for line in lines {
-        framing::push(
-            &mut commands,
-            &line.split(' ').map(str::as_bytes).collect::<Vec<_>>(),
-        );
-    }
+    let commands = framing::of(lines.iter().map(|line| line.split(' ')));
     Request {
         db,
         protocol: 2,
-        commands: commands.freeze(),
+        commands,
         ..Request::default()
     }
-}
-
-/// A register that was watched, and then read.
-pub(super) struct Watched {
-    key: u8,
-    watch: Watch,
-    seen: Option<u64>,
 }
 
 /// The meaning of the reply to one command of a pipeline.
@@ -189,12 +172,7 @@ impl Store {
 
     /// Sends a request, and returns its `count` replies.
     pub(super) async fn ask(self: &Rc<Self>, request: Request, count: usize) -> Vec<Frame> {
-        let replies = match self.run(&CommandBatch::own(request)).await {
-            Ok(response) => frames(&response.replies),
-            Err(failure) => return vec![Frame::Error(failure::text(&failure).into()); count],
-        };
-        assert_eq!(replies.len(), count, "the number of replies");
-        replies
+        replies_of(self.run(&CommandBatch::own(request)).await, count)
     }
 
     /// Performs an operation of one command or transaction.
@@ -203,21 +181,24 @@ impl Store {
             .await
     }
 
-    /// Carries out an operation that was invoked. `demand` has the conditions of its watch.
+    /// Carries out an operation that was invoked.
     pub(super) async fn complete(
         self: &Rc<Self>,
         id: u64,
         key: u8,
         action: Client,
-        demand: Option<Transaction>,
+        watch: Option<&SessionWatch>,
     ) -> Outcome {
-        let mut request = client::request(id, key, action);
-        request.transaction = demand.map(Box::new).or(request.transaction);
+        let request = client::request(id, key, action);
         let count = match request.transaction {
             Some(_) => 1,
             None => framing::iter(&request.commands).count(),
         };
-        self.settle(id, outcome_of(&self.ask(request, count).await[count - 1]))
+        let reply = match watch {
+            Some(watch) => self.exec(request, watch).await,
+            None => self.ask(request, count).await.remove(count - 1),
+        };
+        self.settle(id, outcome_of(&reply))
     }
 
     /// Reads a register by a script that overwrites it, leaves its slot, and restores it. A sharded cluster undoes the first run.
@@ -321,86 +302,16 @@ impl Store {
             ),
         )
     }
+}
 
-    /// WATCH and GET. `None` if either is refused, or if this node lacks the Region.
-    pub(super) async fn watch(self: &Rc<Self>, key: u8) -> Option<Watched> {
-        let watch = self.watch_key(0, &key_name(key)).await?;
-        match self.perform(key, Client::Read).await {
-            Outcome::Value(seen) => Some(Watched { key, watch, seen }),
-            _ => None,
-        }
-    }
-
-    /// WATCH. `None` if it is refused, or if this node lacks the Region.
-    pub(super) async fn watch_key(self: &Rc<Self>, db: u32, key: &str) -> Option<Watch> {
-        let slot = slot_of(key.as_bytes());
-        let watched = vec![WatchedKey {
-            db,
-            key: key.to_owned().into(),
-            ..WatchedKey::default()
-        }];
-        let transaction = Some(Box::new(Transaction {
-            watched,
-            begins: true,
-            ..Transaction::default()
-        }));
-        let question = Request {
-            db,
-            transaction,
-            ..Request::default()
-        };
-        let (purpose, to) = (
-            Purpose::Commands(Reads::Leader),
-            Destination::Slot(Some(slot)),
-        );
-        let mut sender = self.sender(CommandBatch::own(question), purpose, to);
-        let response = self.send(&mut sender, None).await.ok()?;
-        let reported = Transaction::decode(response.replies).expect("the answer to WATCH");
-        let region = sender.route().region();
-        let mut watch = None;
-        self.machine(region)?.dataset().read().watch(
-            reported.watched,
-            LogIndex(reported.unchanged_up_to),
-            &mut watch,
-        );
-        watch.as_mut()?.last_commit = reported.last_commit;
-        watch
-    }
-
-    /// The transaction of a watch. `None` if a key has changed. Only the log checks whether it has moved, as on a node that lags.
-    pub(super) fn demand_of(&self, watch: &Watch) -> Option<Transaction> {
-        let unchanged = |it: &Running| it.machine.dataset().read().unchanged_up_to(watch);
-        let known = self.inspect(watch.region(), unchanged)?;
-        match self.scene.options.sabotage {
-            Sabotage::IgnoreWatch => return Some(Transaction::default()),
-            Sabotage::JudgeAtArrival => return known.map(|_| Transaction::default()),
-            _ => {}
-        }
-        let last_commit = match self.breaks(Sabotage::CompareIndexesOfRegions) {
-            true => u64::MAX,
-            false => watch.last_commit,
-        };
-        Some(Transaction {
-            unchanged_up_to: known?.get(),
-            watched: watch.keys(),
-            last_commit,
-            ..Transaction::default()
-        })
-    }
-
-    /// MULTI, SET and EXEC.
-    pub(super) async fn swap(self: &Rc<Self>, Watched { key, watch, seen }: Watched) -> Outcome {
-        let Some(demand) = self.demand_of(&watch) else {
-            return Outcome::Changed;
-        };
-        let action = Client::Swap {
-            watch: 0,
-            seen,
-            new: self.new_value(),
-        };
-        self.complete(self.invoke(key, action), key, action, Some(demand))
-            .await
-    }
+/// The `count` replies to a request.
+pub(super) fn replies_of(result: RouteResult, count: usize) -> Vec<Frame> {
+    let replies = match result {
+        Ok(response) => frames(&response.replies),
+        Err(failure) => vec![Frame::Error(failure::text(&failure).into()); count],
+    };
+    assert_eq!(replies.len(), count, "the number of replies");
+    replies
 }
 
 pub(super) fn frames(replies: &[u8]) -> Vec<Frame> {

@@ -74,6 +74,7 @@ pub mod swarm;
 mod tasks;
 pub mod trace;
 mod transactions;
+mod watch;
 mod world;
 
 pub use accidents::DiskImage;

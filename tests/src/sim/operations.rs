@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 
-use keyspace::dataset::Watch;
 use raftstore::{Barrier, Error, Proposal};
 use state_machine::Machine;
 use storage::ids::{DbIndex, FIRST_REGION, StoreId};
@@ -69,11 +68,9 @@ impl World {
                 store.settle(id, outcome)
             }
             Client::Swap { watch, .. } => {
-                let watch: Option<Watch> = store.watches.borrow_mut().remove(&watch);
-                match store.demand_of(&watch.expect("this process has the watch")) {
-                    Some(demand) => store.complete(id, key, action, Some(demand)).await,
-                    None => store.settle(id, Outcome::Changed),
-                }
+                let watch = store.watches.borrow_mut().remove(&watch);
+                let watch = watch.expect("this process has the watch");
+                store.complete(id, key, action, Some(&watch)).await
             }
             _ => store.complete(id, key, action, None).await,
         });

@@ -14,6 +14,8 @@ use commands::spread::Cover;
 use futures_util::future::join_all;
 use node::region::batch::{CommandBatch, response_of};
 use node::region::failure::{self, Failure};
+use node::region::follower_reads;
+use node::region::replica::Replica;
 use node::route::RouteResult;
 use node::route::flush::{self, Flush};
 use node::route::sender::{
@@ -21,20 +23,19 @@ use node::route::sender::{
     SentRequest,
 };
 use node::route::split::{BatchSplit, SplitAction};
-use raftstore::{Barrier, Status};
+use raftstore::Status;
 use state_machine::Call;
 use state_machine::Outcome;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::shard::Owner;
 use storage::shard::Owners;
-use tokio::sync::oneshot;
 use transport::ForwardError;
 
 use super::Sabotage;
-use super::follower_reads::{LONGEST_WAIT, await_entry};
 use super::route::{HOLD, Sender, SimRoute, reported};
 use super::serve;
+use super::slow_path::SimReplica;
 use super::store::Store;
 
 impl NodeView for Store {
@@ -251,43 +252,14 @@ impl Store {
     }
 
     /// Answers reads from this node's replica, if it follows. `None` if they must go to the leader.
-    async fn read_as_follower(&self, sender: &Sender) -> Option<RaftCmdResponse> {
+    async fn read_as_follower(self: &Rc<Self>, sender: &Sender) -> Option<RaftCmdResponse> {
         let (route, batch) = (sender.route(), sender.batch());
-        let is_plain = batch.reads_only()
-            && batch.request.transaction.is_none()
-            && !batch.request.takes_long
-            && !batch.request.crosses_regions;
-        let is_tried = is_plain && route.remote().is_none() && !sender.is_retry();
-        let leader = route.leader().filter(|it| is_tried && *it != self.id)?;
-        let (region, sabotage) = (route.region(), self.scene.options.sabotage);
-        let voucher = self.inspect(region, |it| it.router.lease().voucher(self.id))?;
-        let question = self.call(leader, async move |leader| {
-            let is_careless = sabotage == Sabotage::ReadIndexWithoutLease;
-            leader.leads(region).then_some(())?;
-            let now_ns = leader.now().monotonic_ns;
-            let is_vouched = leader.inspect(region, |it| {
-                it.router.lease().is_vouched_at(voucher, now_ns)
-            })?;
-            if !leader.has_lease(region) && !is_vouched && !is_careless {
-                leader.pass(Barrier::Visible, region).await.ok()?;
-            }
-            Some(leader.machine(region)?.last_begun())
-        });
-        let at = tokio::select! {
-            biased;
-            answer = question => answer.ok()??,
-            () = self.until(|| self.leader_on(route) != Some(leader)) => return None,
-        };
-        let (done, executed) = oneshot::channel();
-        let done = Box::new(|result| drop(done.send(result)));
-        self.with_replica(region, |it| await_entry(it, at, sabotage, done));
-        let executed = self.scene.tasks.timeout(LONGEST_WAIT, executed).await;
-        executed?.ok()?.ok()?;
-        let machine = self.machine(region)?;
-        let (dataset, request) = (machine.dataset().read(), &batch.request);
-        let replies = (dataset.accepts(request) && !dataset.is_witness())
-            .then(|| serve::read(&dataset, request))?;
-        Some(serve::response(&machine, request, replies))
+        let is_tried = route.remote().is_none() && !sender.is_retry();
+        let follows = is_tried && !self.leads(route.region());
+        let follower = SimReplica::of(self, route.region())
+            .filter(|it| follows && follower_reads::may_read(it, batch))?;
+        let replies = follower_reads::read(&follower, &batch.request).await?;
+        Some(serve::response(follower.machine(), &batch.request, replies))
     }
 
     async fn forward(

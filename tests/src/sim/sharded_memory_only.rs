@@ -2,9 +2,10 @@
 
 use std::ops::RangeInclusive;
 
+use base::session::RegionWatch;
 use state_machine::KeyState;
 use storage::ids::{RegionId, StoreId};
-use storage::proto::command::Request;
+use storage::proto::command::{Request, Transaction};
 use storage::shard::commit::COORDINATOR_SLOT;
 
 use super::World;
@@ -70,7 +71,17 @@ impl World {
     pub fn swap_across_restart(&self, key: u8, between: impl FnOnce()) -> Outcome {
         let demand = self.complete(async move |store| {
             let watch = store.watch_key(0, &key_name(key)).await?;
-            store.demand_of(&watch)
+            let RegionWatch::Here(here) = &watch.0[0] else {
+                return None;
+            };
+            let machine = store.machine(here.region())?;
+            let known = machine.dataset().read().unchanged_up_to(here)?;
+            Some(Transaction {
+                unchanged_up_to: known.get(),
+                watched: here.keys(),
+                last_commit: here.last_commit,
+                ..Transaction::default()
+            })
         });
         between();
         let request = Request {

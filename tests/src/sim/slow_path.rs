@@ -25,9 +25,10 @@ impl Scene {
 }
 
 /// A node's replica, for one request.
+#[derive(Clone)]
 pub(super) struct SimReplica {
-    store: Rc<Store>,
-    region: RegionId,
+    pub(super) store: Rc<Store>,
+    pub(super) region: RegionId,
     machine: Machine,
     turns: Rc<Turns>,
     now_ms: u64,
@@ -46,7 +47,7 @@ impl SimReplica {
     }
 
     /// Whether the node still has this replica. A later replica of the same Region has another memory.
-    fn exists(&self) -> bool {
+    pub(super) fn exists(&self) -> bool {
         self.store
             .inspect(self.region, |it| Rc::ptr_eq(&it.turns, &self.turns))
             == Some(true)

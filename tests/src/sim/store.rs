@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use keyspace::dataset::Watch;
+use base::session::SessionWatch;
 use node::route::RemoteRegion;
 use node::route::coordinator::Coordinator;
 use node::route::sender::NodeView;
@@ -42,7 +42,7 @@ pub(super) struct Store {
     /// For each Region, the last term in which this node has announced itself as leader.
     pub(super) announced: RefCell<BTreeMap<RegionId, Term>>,
     /// The watches of the clients of directed tests, by the id of the WATCH operation.
-    pub(super) watches: RefCell<BTreeMap<u64, Watch>>,
+    pub(super) watches: RefCell<BTreeMap<u64, SessionWatch>>,
     /// It has got SIGTERM.
     pub(super) is_stopping: Cell<bool>,
     /// Notified when a leader or the slots of a replica may have changed.

@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use bytes::BytesMut;
 use resp::Frame;
 use state_machine::framing;
 use storage::proto::command::{Request, Transaction};
@@ -42,17 +41,11 @@ impl Histories {
 }
 
 fn request_of(commands: &[Vec<String>], transaction: Option<Transaction>) -> Request {
-    let mut framed = BytesMut::new();
-    for command in commands {
-        framing::push(
-            &mut framed,
-            &Vec::from_iter(command.iter().map(String::as_bytes)),
-        );
-    }
+    let framed = framing::of(commands);
     Request {
         db: LOGS_DB,
         protocol: 2,
-        commands: framed.freeze(),
+        commands: framed,
         transaction: transaction.map(Box::new),
         ..Request::default()
     }
@@ -65,24 +58,18 @@ impl Store {
         let transaction = history
             .borrow_mut()
             .begin(scene.tasks.time_ns(), |below| scene.any(0..below));
-        let (mut multi, mut watched) =
-            (transaction.form.is_multi().then(Transaction::default), None);
-        if transaction.form == Form::Watching {
+        let multi = transaction.form.is_multi().then(Transaction::default);
+        let (request, mut watched) = (request_of(&transaction.commands(), multi), None);
+        let reply = if transaction.form == Form::Watching {
             let (key, read) = transaction.watched();
             let watch = self.watch_key(LOGS_DB, &key).await?;
-            watched = Some(
-                self.ask(request_of(&[read], None), 1)
-                    .await
-                    .pop()
-                    .filter(|it| !matches!(it, Frame::Error(_)))?,
-            );
+            let seen = self.ask(request_of(&[read], None), 1).await.pop();
+            watched = Some(seen.filter(|it| !matches!(it, Frame::Error(_)))?);
             scene.rest_ms(0..10).await;
-            multi = Some(self.demand_of(&watch)?);
-        }
-        let reply = self
-            .ask(request_of(&transaction.commands(), multi), 1)
-            .await
-            .pop()?;
+            self.exec(request, &watch).await
+        } else {
+            self.ask(request, 1).await.pop()?
+        };
         tracing::info!(target: "sim", "{transaction:?}, asked of {}: {reply:?}", self.id);
         history.borrow_mut().end(
             &transaction,

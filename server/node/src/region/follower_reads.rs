@@ -17,6 +17,7 @@
 //! | scripts and transactions | they depend on the leader's scripts and on watched keys |
 
 use std::cell::RefCell;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,6 +28,7 @@ use state_machine::Call;
 
 use keyspace::dataset::Dataset;
 use keyspace::skew::ClockSkew;
+use raftstore::Result;
 use raftstore::clock::monotonic_ns;
 use storage::ids::{DbIndex, LogIndex, Term};
 use storage::level::{self, Level};
@@ -34,15 +36,12 @@ use storage::proto::command::{Request, Voucher};
 use storage::proto::remote::ReadIndex;
 use tokio::sync::SetOnce;
 use tokio::task::spawn_local;
-use tokio::time::timeout;
 
 use super::batch::CommandBatch;
+use super::replica::Replica;
 use super::{Region, read};
 use crate::rpc::remote;
 use crate::store::unreadable;
-
-/// How long reads wait for this replica to execute an entry, and for its lock. Then they go to the leader.
-const LONGEST_WAIT: Duration = Duration::from_millis(2);
 
 /// The bounds of a [`Backoff`].
 const SHORTEST_BACKOFF_NS: u64 = 10_000_000;
@@ -54,6 +53,23 @@ type Round = Rc<SetOnce<Option<ReadIndex>>>;
 thread_local! {
     /// This thread's rounds whose question is not sent yet, so that reads may still join them.
     static OPEN_ROUNDS: RefCell<Vec<(Arc<Region>, Round)>> = RefCell::default();
+}
+
+/// A replica, as its follower reads see it. The simulation has its own.
+pub trait Follower: Replica {
+    /// How long reads wait for the replica to execute an entry, and for its lock. Then they go to the leader.
+    const LONGEST_WAIT: Duration;
+
+    /// The node's monotonic clock.
+    fn now_ns(&self) -> u64;
+    /// The result of a [`run_round`] that begins after this call.
+    fn join_round(&self) -> impl Future<Output = Option<ReadIndex>>;
+    /// Sends the leader a [`Voucher`], and returns its answer.
+    fn ask_for_read_index(&self) -> impl Future<Output = Option<ReadIndex>>;
+    /// See [`Region::await_committed`].
+    fn executed(&self, index: LogIndex, term: Term) -> impl Future<Output = Result<()>>;
+    /// An attempt has failed.
+    fn note_backoff(&self) {}
 }
 
 /// The time for which no read is tried here. A failed attempt costs a round trip, so each failure doubles it. Each success halves it.
@@ -120,52 +136,13 @@ impl Region {
 
     /// Whether [`Self::read_as_follower`] may succeed. Never blocks.
     #[inline]
-    pub fn may_read_as_follower(&self, batch: &CommandBatch) -> bool {
-        let (request, properties) = (&batch.request, batch.properties);
-        let is_plain = batch.reads_only()
-            && !(properties.runs_script || properties.finds_scripts)
-            && !(properties.counts_keys || (properties.is_local && !properties.searches))
-            && request.transaction.is_none()
-            && !request.crosses_regions;
-        is_plain
-            && !self.leads()
-            && !self.is_witness()
-            && self.store.config.load().follower_reads
-            && self.backoff.is_over(monotonic_ns())
-            && self
-                .machine
-                .has_level(Level(request.needs_level).max(level::PREVIOUS))
+    pub fn may_read_as_follower(self: &Arc<Self>, batch: &CommandBatch) -> bool {
+        !self.leads() && may_read(self, batch) && self.store.config.load().follower_reads
     }
 
     /// Answers reads from this follower's memory. `None` if they must go to the leader. Needs a `LocalSet`.
     pub async fn read_as_follower(self: &Arc<Self>, batch: &CommandBatch) -> Option<Bytes> {
-        let request = &batch.request;
-        let lock = || {
-            // Otherwise each read of the round would wait in its turn.
-            if !self.backoff.is_over(monotonic_ns()) {
-                return None;
-            }
-            let dataset = self.try_memory(LONGEST_WAIT);
-            if dataset.is_none() {
-                self.back_off();
-            }
-            dataset.filter(|it| !it.is_witness())
-        };
-        if self.may_be_cold() && may_read_the_disk(&*lock()?, request) {
-            return None;
-        }
-        let at = (*self.join_round().wait().await)?;
-        if self.machine.blocker_of(request).is_some() {
-            return None;
-        }
-        let mut reader = self.quick_reader(request);
-        (reader.now_ms, reader.skew) = (at.now_ms, ClockSkew::new(at.now_ms, at.ahead_ms));
-        let replies = read::run_commands(lock, request, &mut reader, BytesMut::new());
-        let replies = replies.unwrap_or_else(unreadable)?.ok()?;
-        if !reader.effects.expired.is_empty() {
-            return None;
-        }
-        reader.finish(self);
+        let replies = read(self, &batch.request).await?;
         let (counters, commands) = (&self.store.counters, batch.properties.commands as u64);
         counters
             .follower_reads
@@ -174,46 +151,42 @@ impl Region {
     }
 
     /// The round whose question is sent next.
-    fn join_round(self: &Arc<Self>) -> Round {
+    fn open_round(self: &Arc<Self>) -> Round {
         OPEN_ROUNDS.with_borrow_mut(|open| {
             if let Some((_, round)) = open.iter().find(|(it, _)| Arc::ptr_eq(it, self)) {
                 return Rc::clone(round);
             }
             let round = Round::default();
             open.push((Arc::clone(self), Rc::clone(&round)));
-            spawn_local(Arc::clone(self).run_round(Rc::clone(&round)));
+            spawn_local(Arc::clone(self).close_round(Rc::clone(&round)));
             round
         })
     }
 
-    /// Begins after the tasks that are ready now, so the reads of all their connections join it.
-    async fn run_round(self: Arc<Self>, round: Round) {
+    /// Begins after the tasks that are ready now, so the reads of all their connections join the round.
+    async fn close_round(self: Arc<Self>, round: Round) {
         OPEN_ROUNDS.with_borrow_mut(|open| open.retain(|(_, it)| !Rc::ptr_eq(it, &round)));
-        let end = |result| round.set(result).expect("only this task ends the round");
         let began_ns = monotonic_ns();
-        let Some(at) = self.ask_for_read_index().await else {
-            self.back_off();
-            return end(None);
-        };
-        let (index, term) = (LogIndex(at.index), Term(at.term));
-        if self.events().executed() < index {
-            let mut executed = self.await_committed(index, term);
-            match timeout(LONGEST_WAIT, &mut executed).await {
-                Ok(Ok(())) => {}
-                Ok(Err(_)) => return end(None),
-                Err(_) => {
-                    self.back_off();
-                    self.backoff.suspend();
-                    end(None);
-                    // An error means that the replica has stopped.
-                    let _ = executed.await;
-                    return self.backoff.resume(monotonic_ns());
-                }
+        let end = |at: Option<ReadIndex>| {
+            if at.is_some() {
+                self.freshness.prove(began_ns);
             }
-        }
-        self.backoff.succeed();
-        self.freshness.prove(began_ns);
-        end(Some(at));
+            round.set(at).expect("only this task ends the round");
+        };
+        run_round(&self, end).await;
+    }
+}
+
+impl Follower for Arc<Region> {
+    const LONGEST_WAIT: Duration = Duration::from_millis(2);
+
+    #[inline]
+    fn now_ns(&self) -> u64 {
+        monotonic_ns()
+    }
+
+    async fn join_round(&self) -> Option<ReadIndex> {
+        *self.open_round().wait().await
     }
 
     async fn ask_for_read_index(&self) -> Option<ReadIndex> {
@@ -228,11 +201,94 @@ impl Region {
         }
     }
 
-    #[cold]
-    fn back_off(&self) {
-        self.backoff.fail(monotonic_ns());
+    async fn executed(&self, index: LogIndex, term: Term) -> Result<()> {
+        self.await_committed(index, term).await
+    }
+
+    fn note_backoff(&self) {
         self.store.stats.metrics.add("follower_read_backoffs", 1);
     }
+}
+
+/// Whether [`read`] may succeed on a replica that does not lead. Never blocks.
+#[inline]
+pub fn may_read(follower: &impl Follower, batch: &CommandBatch) -> bool {
+    let (request, properties, machine) = (&batch.request, batch.properties, follower.machine());
+    batch.reads_only()
+        && !(properties.runs_script || properties.finds_scripts)
+        && !(properties.counts_keys || (properties.is_local && !properties.searches))
+        && request.transaction.is_none()
+        && !request.crosses_regions
+        && !machine.memory_only().is_witness()
+        && follower.turns().backoff.is_over(follower.now_ns())
+        && machine.has_level(Level(request.needs_level).max(level::PREVIOUS))
+}
+
+/// Answers reads from a follower's memory. `None` if they must go to the leader.
+pub async fn read<F: Follower>(follower: &F, request: &Request) -> Option<Bytes> {
+    let machine = follower.machine();
+    let lock = || {
+        // Otherwise each read of the round would wait in its turn.
+        if !follower.turns().backoff.is_over(follower.now_ns()) {
+            return None;
+        }
+        let dataset = machine.dataset().try_read_for(F::LONGEST_WAIT);
+        if dataset.is_none() {
+            back_off(follower);
+        }
+        dataset.filter(|it| !it.is_witness())
+    };
+    if machine.may_be_cold() && may_read_the_disk(&*lock()?, request) {
+        return None;
+    }
+    let at = follower.join_round().await?;
+    if machine.blocker_of(request).is_some() {
+        return None;
+    }
+    let mut reader = read::quick_reader(follower, request);
+    (reader.now_ms, reader.skew) = (at.now_ms, ClockSkew::new(at.now_ms, at.ahead_ms));
+    let replies = read::run_commands(lock, request, &mut reader, BytesMut::new());
+    let replies = replies.unwrap_or_else(unreadable)?.ok()?;
+    if !reader.effects.expired.is_empty() {
+        return None;
+    }
+    follower.finish_reads(reader);
+    Some(replies)
+}
+
+/// Gets a read index, and executes the log up to it. `end` gets the round's result, possibly long before this returns.
+pub async fn run_round<F: Follower>(follower: &F, end: impl FnOnce(Option<ReadIndex>)) {
+    let backoff = &follower.turns().backoff;
+    let Some(at) = follower.ask_for_read_index().await else {
+        back_off(follower);
+        return end(None);
+    };
+    let index = LogIndex(at.index);
+    if follower.machine().events().executed() < index {
+        let mut executed = pin!(follower.executed(index, Term(at.term)));
+        tokio::select! {
+            biased;
+            result = &mut executed => if result.is_err() {
+                return end(None);
+            },
+            () = follower.sleep(F::LONGEST_WAIT) => {
+                back_off(follower);
+                backoff.suspend();
+                end(None);
+                // An error means that the replica has stopped.
+                let _ = executed.await;
+                return backoff.resume(follower.now_ns());
+            }
+        }
+    }
+    backoff.succeed();
+    end(Some(at));
+}
+
+#[cold]
+fn back_off(follower: &impl Follower) {
+    follower.turns().backoff.fail(follower.now_ns());
+    follower.note_backoff();
 }
 
 /// Whether a command names a key that may be only on disk, or names none, as SCAN does.

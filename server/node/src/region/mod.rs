@@ -31,7 +31,7 @@ pub mod cold_expiry;
 mod control;
 pub mod eviction;
 pub mod failure;
-mod follower_reads;
+pub mod follower_reads;
 mod freshness;
 pub mod gather;
 mod indexing;
@@ -84,7 +84,6 @@ pub struct Region {
     machine: Machine,
     engines: Engines,
     freshness: Arc<freshness::Freshness>,
-    backoff: follower_reads::Backoff,
     lazy_expiry: Arc<lazy_expiry::LazyExpiry>,
     turns: replica::Turns,
     indexing: indexing::Indexing,
@@ -118,7 +117,6 @@ impl Region {
             machine,
             engines,
             freshness: Arc::default(),
-            backoff: Default::default(),
             lazy_expiry: Arc::default(),
             turns: Default::default(),
             indexing: Default::default(),

@@ -152,7 +152,7 @@ impl Region {
             return None;
         }
         let lock = || self.machine.dataset().try_read();
-        let reader = || self.quick_reader(request);
+        let reader = || quick_reader(self, request);
         let is_free = || self.machine.blocker_of(request).is_none();
         let read = || is_free().then(|| run(self, lock, request, reader(), BytesMut::new()));
         self.under_lease(read)???.ok()
@@ -197,13 +197,13 @@ impl Region {
     pub async fn until_counts_are_exact(&self) {
         self.lazy_expiry.settled().await;
     }
+}
 
-    /// A reader that leaves long reads, and reads of large collections on disk, unanswered.
-    pub(super) fn quick_reader(&self, request: &Request) -> CommandReader<'static> {
-        let mut reader = CommandReader::of(self, request, OnDisk::REFUSED);
-        reader.effects.may_defer = true;
-        reader
-    }
+/// A reader that leaves long reads, and reads of large collections on disk, unanswered.
+pub(super) fn quick_reader(replica: &impl Replica, request: &Request) -> CommandReader<'static> {
+    let mut reader = replica.reader(request, OnDisk::REFUSED);
+    reader.effects.may_defer = true;
+    reader
 }
 
 /// The replies to reads.

@@ -11,6 +11,7 @@ use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::sync::{Mutex, Semaphore};
 
 use super::batch::BatchProperties;
+use super::follower_reads::Backoff;
 use super::indexing::reservation::IndexReservation;
 use super::obstacle::Obstacle;
 use super::{CommandReader, OnDisk, Region, long_reads, long_writes, searches};
@@ -25,6 +26,7 @@ pub struct Turns {
     pub(super) reply_memory: Mutex<()>,
     pub(super) searches: Arc<Semaphore>,
     pub(super) long_writes: long_writes::LongWrites,
+    pub(super) backoff: Backoff,
 }
 
 impl Default for Turns {
@@ -36,6 +38,7 @@ impl Default for Turns {
             reply_memory: Mutex::default(),
             searches: Arc::new(Semaphore::new(searches::AT_ONCE)),
             long_writes: Default::default(),
+            backoff: Backoff::default(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The framing of `Request.commands`: for each command `u32` number of arguments, then for each argument `u32` length and
 //! bytes, all little endian. Made for one pass without allocation; the entry's checksum is the engine's.
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 
 /// The longest request, in bytes. Its entry must fit a frame between nodes, also on older versions: a gigabyte, overhead included. A larger
 /// entry could never leave the leader, and the cluster would stall. The limit also keeps each entry and each value far below 4 GB, the
@@ -33,6 +33,16 @@ pub fn push(out: &mut BytesMut, args: &[&[u8]]) {
         out.put_u32_le(arg.len() as u32);
         out.put_slice(arg);
     }
+}
+
+/// Frames a whole batch. Hot paths use [`push`], which allocates less.
+pub fn of(commands: impl IntoIterator<Item: IntoIterator<Item: AsRef<[u8]>>>) -> Bytes {
+    let mut out = BytesMut::new();
+    for command in commands {
+        let args = Vec::from_iter(command);
+        push(&mut out, &Vec::from_iter(args.iter().map(AsRef::as_ref)));
+    }
+    out.freeze()
 }
 
 /// The commands of a batch, in order.

@@ -1,11 +1,4 @@
-//! WATCH, and transactions that depend on watched keys. `keyspace::dataset::watch` explains how changes are noted.
-//!
-//! The client's node knows exactly whether a watched key has changed, up to the entry that it has executed. For later entries the replicas
-//! have a short list of changes. If a large write overflows that list, they execute nothing and answer null. So the client gets a null only
-//! when its node confirms the change. Otherwise the transaction is sent again:
-//!
-//! - A transaction that writes has pinned its keys with its first entry, and the pins decide the second entry.
-//! - A transaction that only reads runs without the check, and this node checks afterwards.
+//! WATCH, and transactions that depend on watched keys ([`exec`]). `keyspace::dataset::watch` explains how changes are noted.
 //!
 //! A watch ends with its connection, and so with its node. It survives a change of leader. It counts as changed when its node installs a
 //! snapshot, or cannot catch up in time to check a null. It also counts as changed when its slot moves, or its replica leaves.
@@ -14,6 +7,7 @@
 //!
 //! Without a replica, the client's node leaves all this to another node, as a remote watch (`remote`).
 
+pub mod exec;
 mod remote;
 
 use std::borrow::Cow;
@@ -22,7 +16,6 @@ use std::time::Duration;
 
 use base::session::{Reads, RegionWatch, SessionWatch};
 use bytes::Bytes;
-use futures_util::future::join_all;
 use keyspace::dataset::{self, Dataset};
 use prost::Message;
 use state_machine::CROSS_SLOT;
@@ -30,22 +23,20 @@ use storage::ids::{DbIndex, FIRST_REGION, LogIndex, RegionId};
 use storage::proto::command::{RaftCmdResponse, Request, Transaction, WatchedKey};
 use storage::proto::shard::SlotRange;
 use storage::shard::slot_of;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 
+use self::exec::{LAG_LIMIT, Watcher};
 use super::driver::Sender;
 use super::sender::{Destination, NodeView, Purpose, SlotRetry};
-use super::{Regions, Target};
+use super::{Regions, RouteResult, Target};
 use crate::region::batch::CommandBatch;
 use crate::region::failure::{Failure, Refusal};
 use crate::store::unreadable;
 
 pub(super) use remote::HostedWatches;
 
-/// How often a transaction that writes is sent; then EXEC answers null. Two tries are enough, unless a member is too old for pins.
+/// How often WATCH looks for a host of a remote watch; then the watch counts as changed.
 const MOST_TRIES: usize = 16;
-
-/// The longest wait for a node that lags; then EXEC answers null, or WATCH an error. A single huge write may take seconds.
-const LAG_LIMIT: Duration = Duration::from_secs(30);
 
 /// The poll interval for a leader that has executed less than this node.
 const ASK_INTERVAL: Duration = Duration::from_millis(5);
@@ -197,7 +188,8 @@ async fn begin_here(
     }
 }
 
-fn question(watched: Vec<WatchedKey>) -> CommandBatch {
+/// The request that asks a leader for the state of these keys.
+pub fn question(watched: Vec<WatchedKey>) -> CommandBatch {
     let asked = Transaction {
         watched,
         begins: true,
@@ -248,101 +240,55 @@ async fn until_leader_has(
 /// Runs the transaction in `batch` unless a watched key has changed. `None` if one has: then nothing was written.
 pub async fn run_if_unchanged(
     regions: &Regions,
-    mut batch: CommandBatch,
+    batch: CommandBatch,
     watch: &SessionWatch,
     reads: Reads,
 ) -> Result<Option<RaftCmdResponse>, Failure> {
-    let known = |watch| unchanged_up_to(regions, watch);
-    let (mut unchanged, mut deadline) =
-        (watch.0.iter().map(known).collect::<Option<Vec<_>>>(), None);
-    for _ in 0..MOST_TRIES {
-        let Some(known) = unchanged else {
-            break;
-        };
-        if let Some(response) = send(regions, &mut batch, watch, &known, reads).await? {
-            return Ok(Some(response));
-        }
-        let deadline = *deadline.get_or_insert_with(|| Instant::now() + LAG_LIMIT);
-        let all_unchanged_now = async || {
-            let asked = watch
-                .0
-                .iter()
-                .map(|it| unchanged_now(regions, it, deadline));
-            join_all(asked)
-                .await
-                .into_iter()
-                .collect::<Option<Vec<_>>>()
-        };
-        unchanged = all_unchanged_now().await;
-        if unchanged.is_some() && batch.reads_only() {
-            let unchecked = vec![LogIndex(u64::MAX); known.len()];
-            let read = send(regions, &mut batch, watch, &unchecked, reads).await?;
-            let holds = read.is_some() && all_unchanged_now().await.is_some();
-            return Ok(read.filter(|_| holds));
+    exec::run(&Client { regions, reads }, batch, watch).await
+}
+
+/// The server's [`Watcher`].
+struct Client<'r> {
+    regions: &'r Regions,
+    reads: Reads,
+}
+
+impl Watcher for Client<'_> {
+    fn now_ns(&self) -> u64 {
+        self.regions.now_ns()
+    }
+
+    fn unchanged_up_to(&self, watch: &RegionWatch) -> Option<LogIndex> {
+        match watch {
+            RegionWatch::Here(watch) => {
+                unchanged_in(&self.regions.get(watch.region())?.memory(), watch)
+            }
+            RegionWatch::RemoteWatch(watch) => watch.unchanged_up_to,
         }
     }
-    Ok(None)
-}
 
-/// Sends the transaction once. `None` if a watched key has expired, or may have changed after the entry that is `known` for its Region.
-async fn send(
-    regions: &Regions,
-    batch: &mut CommandBatch,
-    watch: &SessionWatch,
-    known: &[LogIndex],
-    reads: Reads,
-) -> Result<Option<RaftCmdResponse>, Failure> {
-    let mut watches = std::iter::zip(&watch.0, known).map(|(watch, known)| Transaction {
-        watched: watch.keys(),
-        last_commit: watch.last_commit(),
-        unchanged_up_to: known.get(),
-        ..Transaction::default()
-    });
-    let (first, transaction) = (
-        watches.next().unwrap_or_default(),
-        batch.request.transaction.get_or_insert_default(),
-    );
-    (transaction.watched, transaction.last_commit) = (first.watched, first.last_commit);
-    (transaction.unchanged_up_to, transaction.further_watches) =
-        (first.unchanged_up_to, watches.collect());
-    let response = regions.run(batch, reads).await?;
-    let is_null = response.replies.starts_with(b"_") || response.replies.starts_with(b"*-");
-    Ok((!is_null).then_some(response))
-}
+    async fn unchanged_now(&self, watch: &RegionWatch, limit: Duration) -> Option<LogIndex> {
+        let regions = self.regions;
+        let asked = async {
+            match watch {
+                RegionWatch::RemoteWatch(watch) => remote::check(regions, watch).await,
+                RegionWatch::Here(here) => {
+                    let region = regions.get(here.region())?;
+                    regions.catch_up_in(&region).await.ok()?;
+                    self.unchanged_up_to(watch)
+                }
+            }
+        };
+        timeout(limit, asked).await.ok()?
+    }
 
-/// The entry up to which this node knows the keys to be unchanged. `None` if one has changed, expired or moved.
-fn unchanged_up_to(regions: &Regions, watch: &RegionWatch) -> Option<LogIndex> {
-    match watch {
-        RegionWatch::Here(watch) => unchanged_in(&regions.get(watch.region())?.memory(), watch),
-        RegionWatch::RemoteWatch(watch) => watch.unchanged_up_to,
+    async fn run(&self, batch: &CommandBatch) -> RouteResult {
+        self.regions.run(batch, self.reads).await
     }
 }
 
 /// The entry up to which one replica knows the keys to be unchanged.
-fn unchanged_in(dataset: &Dataset, watch: &dataset::Watch) -> Option<LogIndex> {
+pub fn unchanged_in(dataset: &Dataset, watch: &dataset::Watch) -> Option<LogIndex> {
     let known = dataset.unchanged_up_to(watch);
     known.filter(|_| !watch.has_expired(dataset.now_ms()) && !watch.has_moved(dataset.shard()))
-}
-
-/// Like `unchanged_up_to`, after all entries that any node has executed so far. `None` also if that is not known by `deadline`.
-async fn unchanged_now(
-    regions: &Regions,
-    watch: &RegionWatch,
-    deadline: Instant,
-) -> Option<LogIndex> {
-    // A known change needs no question.
-    unchanged_up_to(regions, watch)?;
-    let asked = async {
-        match watch {
-            RegionWatch::RemoteWatch(remote_watch) => remote::check(regions, remote_watch).await,
-            RegionWatch::Here(here) => {
-                regions
-                    .catch_up_in(&regions.get(here.region())?)
-                    .await
-                    .ok()?;
-                unchanged_up_to(regions, watch)
-            }
-        }
-    };
-    timeout_at(deadline, asked).await.ok()?
 }
