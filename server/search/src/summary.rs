@@ -1,4 +1,4 @@
-//! The figures of an index. A node of an older version sends only some, and the others are 0.
+//! The figures of an index.
 
 use bytes::Bytes;
 use prost::Message;

@@ -4,7 +4,7 @@
 //!
 //! | event | the part that has arrived |
 //! |---|---|
-//! | the link breaks | is kept for `snapshot_timeout`, and the sender resumes after it. A sender of an older version cannot resume |
+//! | the link breaks | is kept for `snapshot_timeout`, and the sender resumes after it |
 //! | the sender stops the transfer, or a chunk is wrong | is removed |
 //! | another transfer begins | is removed, unless the new transfer is of an earlier term: then the new one is refused |
 //! | this node stops or crashes | is removed, at the latest by the next start |
@@ -47,11 +47,11 @@ struct TransferSlot {
     /// Counts the connections that have held a transfer.
     connections: u64,
     /// The transfer that was completed last. Its sender may have missed the acknowledgement.
-    completed: u64,
+    completed: Option<u64>,
 }
 
 struct IncomingTransfer {
-    /// The transfer's id; 0 if the sender cannot resume after a break.
+    /// Chosen by the sender.
     id: u64,
     message: RaftMessage,
     /// The number of the connection that brings it, or brought it last.
@@ -117,11 +117,11 @@ impl TransferGuard {
         let term = |message: &RaftMessage| message.message.as_ref().map(|inner| inner.term);
         let region = RegionId(message.region_id);
         let (slot, of) = (&mut *context.receiving.slot(region), of_region(region));
-        if id != 0 && id == slot.completed {
+        if slot.completed == Some(id) {
             return Ok(None);
         }
         let transfer = match &mut slot.transfer {
-            Some(transfer) if id != 0 && transfer.id == id => {
+            Some(transfer) if transfer.id == id => {
                 // The former connection wakes, and ends.
                 transfer.file.wake.notify_waiters();
                 info!(
@@ -146,12 +146,10 @@ impl TransferGuard {
         };
         slot.connections += 1;
         (transfer.connection, transfer.is_linked) = (slot.connections, true);
-        if id != 0 {
-            let first = |head: &mut bytes::BytesMut| head.put_u64_le(transfer.next_sequence);
-            connection
-                .out
-                .push_with(FrameKind::SnapshotResume, Bytes::new(), first);
-        }
+        let first = |head: &mut bytes::BytesMut| head.put_u64_le(transfer.next_sequence);
+        connection
+            .out
+            .push_with(FrameKind::SnapshotResume, Bytes::new(), first);
         Ok(Some(Self {
             region,
             context: Arc::clone(context),
@@ -182,7 +180,7 @@ impl TransferGuard {
         let mut slot = self.context.receiving.slot(self.region);
         let transfer = slot.transfer.take_if(|it| self.holds(it));
         let transfer = transfer.ok_or_else(displaced)?;
-        slot.completed = transfer.id;
+        slot.completed = Some(transfer.id);
         drop(slot);
         let (index, peer) = (file.index(), connection.peer);
         info!(
@@ -212,11 +210,7 @@ impl Drop for ResumableTransfer {
         let Some(hold) = self.0.take() else {
             return;
         };
-        let may_go_on = hold.with(|transfer| {
-            transfer.is_linked = false;
-            transfer.id != 0
-        });
-        if may_go_on.unwrap_or(false) {
+        if hold.with(|transfer| transfer.is_linked = false).is_ok() {
             let context = Arc::clone(&hold.context);
             context.tasks.spawn(async move {
                 tokio::select! {

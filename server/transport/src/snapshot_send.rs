@@ -1,8 +1,7 @@
 //! Snapshots, the sending side: a connection for each, paced, and acknowledged at the end.
 //!
 //! A receiver answers the start of a stream with the chunk that it lacks. After a broken link the sender dials again and goes on from
-//! there. A receiver of an older version gives no such answer, so a broken link ends its transfer. It also ends a snapshot from
-//! memory, if a chunk was lost.
+//! there. A snapshot from memory ends instead, if a chunk was lost.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -126,8 +125,8 @@ pub(crate) fn start(
     let Some(stop) = remote.snapshot.begin(RegionId(message.region_id)) else {
         return;
     };
-    // Two views at one index may differ in dead records, so the index cannot identify the stream. With 0, the transfer cannot resume.
-    message.snapshot_transfer = getrandom::u64().unwrap_or(0);
+    // Two views at one index may differ in dead records, so the index cannot identify the stream.
+    message.snapshot_transfer = getrandom::u64().expect("the system has given randomness before");
     let transfer = OutgoingTransfer {
         context: Arc::clone(context),
         remote,
@@ -150,7 +149,7 @@ struct OutgoingTransfer {
     source: Arc<Mutex<SnapshotSource>>,
     is_from_memory: bool,
     connection: Option<Connection>,
-    /// The chunk that the receiver asked for last. `None` until it asks, which an older version never does.
+    /// The chunk that the receiver asked for last. `None` until it asks.
     resumed_at: Option<u64>,
     /// When the link broke. Cleared once the receiver reports progress.
     broken_since: Option<Instant>,
@@ -232,7 +231,7 @@ impl OutgoingTransfer {
             .push_message(FrameKind::SnapshotBegin, &self.message);
         let wake = Arc::new(Notify::new());
         let read_from = |first| read_ahead(&context, &self.source, first, &wake);
-        // The first connection does not wait for an answer, which an older receiver never gives.
+        // The first connection begins at chunk 0, so it need not wait for the answer.
         let mut chunks = self.resumed_at.is_none().then(|| read_from(0));
         let (region, mut turn) = (RegionId(self.message.region_id), None);
         // The automatic rate protects the clients' disk. A snapshot from memory must be quick instead, because its backlog grows meanwhile.
