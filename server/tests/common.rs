@@ -2,13 +2,8 @@
 
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::time::{Duration, Instant};
 
-/// Nothing here takes longer, however busy the machine is.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The time between checks of a condition.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+pub(crate) use tests::process::{TIMEOUT, until};
 
 /// What a node adds to its port for the other nodes.
 const BUS_OFFSET: u16 = 10_000;
@@ -29,17 +24,5 @@ pub(crate) fn free_port() -> u16 {
         if is_free(port) && is_free(port + BUS_OFFSET) {
             return port;
         }
-    }
-}
-
-/// Asks until the answer is there.
-pub(crate) fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        if let Some(answer) = ask() {
-            return answer;
-        }
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(POLL_INTERVAL);
     }
 }

@@ -101,9 +101,7 @@ fn restart_with_a_half_written_snapshot() {
         until("a snapshot is under way", || {
             (received(&second)? >= percent).then_some(())
         });
-        second.kill();
-        second.start_again();
-        second.wait_until_it_answers();
+        second.kill_and_restart();
     }
     wait_for_voters(&first, "2");
     assert_eq!(client.text(&["SET", "after", "all"]), "OK");

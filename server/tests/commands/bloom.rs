@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::BytesMut;
 use keyspace::dataset::{Dataset, DatasetOptions};
 use parking_lot::RwLock;
 use prost::Message;
@@ -105,12 +104,11 @@ fn a_filter_of_several_chunks_is_copied_in_every_way() {
 fn replies_at(level: Level, args: &[&[u8]]) -> storage::Result<String> {
     let dataset = Dataset::open(FIRST_REGION, MemoryEngine::new(), DatasetOptions::default())?;
     let machine = Machine::new(Arc::new(RwLock::new(dataset)));
-    let mut commands = BytesMut::new();
-    framing::push(&mut commands, args);
+    let commands = framing::of([args]);
     let entry = RaftCmdRequest {
         raise_level: level.0,
         requests: vec![Request {
-            commands: commands.freeze(),
+            commands,
             ..Request::default()
         }],
         ..RaftCmdRequest::default()

@@ -196,12 +196,11 @@ impl Cluster {
             assert_eq!(ran.unwrap(), Ran::Answered);
             out.freeze()
         } else {
-            let mut commands = BytesMut::new();
-            framing::push(&mut commands, args);
+            let commands = framing::of([args]);
             let request = Request {
                 db: self.db,
                 protocol: self.protocol,
-                commands: commands.freeze(),
+                commands,
                 ..Request::default()
             };
             let mut replies = self.propose(RaftCmdRequest {

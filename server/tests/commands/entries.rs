@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use keyspace::dataset::{Dataset, DatasetOptions};
 use keyspace::types::Limits;
 use parking_lot::RwLock;
@@ -24,14 +24,11 @@ fn machine() -> Machine {
 }
 
 fn request(db: u32, commands: &[&[&[u8]]]) -> Request {
-    let mut bytes = BytesMut::new();
-    for command in commands {
-        framing::push(&mut bytes, command);
-    }
+    let bytes = framing::of(commands.iter().copied());
     Request {
         db,
         protocol: 2,
-        commands: bytes.freeze(),
+        commands: bytes,
         ..Request::default()
     }
 }

@@ -49,7 +49,7 @@ fn replica(level: Level) -> Replica {
 }
 
 /// The error that a script gets for a command, or `fine`.
-fn in_script(replica: &Replica, command: &str) -> String {
+pub(super) fn in_script(replica: &Replica, command: &str) -> String {
     let script = "local reply = redis.pcall(unpack(ARGV)) return type(reply) == 'table' and reply.err or 'fine'";
     let words = ["EVAL", script, "0"].into_iter().chain(command.split(' '));
     replica.apply(&words.collect::<Vec<_>>())

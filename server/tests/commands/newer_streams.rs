@@ -4,6 +4,7 @@ use commands::table::data_commands;
 use commands::waiting::Want;
 use storage::level::{DROPPED_CLAIMS, EXACT_STREAMS, Level, REDIS_8, TRANSACTIONS};
 
+use super::newer_forms::in_script;
 use super::script_work::Replica;
 
 const SYNTAX: &str = "ERR syntax error";
@@ -23,13 +24,6 @@ fn replica(level: Level) -> Replica {
         assert_eq!(in_script(&replica, command), "fine");
     }
     replica
-}
-
-/// The error that a script gets for a command, or `fine`.
-fn in_script(replica: &Replica, command: &str) -> String {
-    let script = "local reply = redis.pcall(unpack(ARGV)) return type(reply) == 'table' and reply.err or 'fine'";
-    let words = ["EVAL", script, "0"].into_iter().chain(command.split(' '));
-    replica.apply(&words.collect::<Vec<_>>())
 }
 
 fn words(command: &str) -> Vec<&[u8]> {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::RwLock;
 use prost::Message;
 use state_machine::{Call, Machine, Reach, RegionEvent, framing};
@@ -141,15 +141,11 @@ struct Trial {
 }
 
 pub(super) fn request(db: u8, command: &Arguments) -> Request {
-    let mut commands = BytesMut::new();
-    framing::push(
-        &mut commands,
-        &Vec::from_iter(command.iter().map(Vec::as_slice)),
-    );
+    let commands = framing::of([command]);
     Request {
         db: db.into(),
         protocol: 2,
-        commands: commands.freeze(),
+        commands,
         ..Request::default()
     }
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::BytesMut;
 use keyspace::dataset::{Dataset, DatasetOptions};
 use keyspace::types::Limits;
 use parking_lot::RwLock;
@@ -39,8 +38,7 @@ impl Replica {
     /// Executes an entry with one command.
     pub(super) fn apply(&self, words: &[&str]) -> String {
         let args: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-        let mut commands = BytesMut::new();
-        framing::push(&mut commands, &args);
+        let commands = framing::of([&args]);
         let entry = RaftCmdRequest {
             header: Some(RequestHeader {
                 limits: Some(self.limits.into()),
@@ -51,7 +49,7 @@ impl Replica {
             }),
             raise_level: self.level.0,
             requests: vec![Request {
-                commands: commands.freeze(),
+                commands,
                 ..Request::default()
             }],
             ..RaftCmdRequest::default()

@@ -7,7 +7,7 @@ mod values;
 
 use std::ops::Range;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use commands::script::keeps_to_declared_keys;
 use node::route::shard_request;
 use state_machine::{Call, Reach, framing, is_undone};
@@ -42,17 +42,11 @@ pub(super) fn line(line: &str) -> Arguments {
 }
 
 pub(super) fn request(all: &[Arguments]) -> Request {
-    let mut commands = BytesMut::new();
-    for command in all {
-        framing::push(
-            &mut commands,
-            &Vec::from_iter(command.iter().map(Vec::as_slice)),
-        );
-    }
+    let commands = framing::of(all);
     Request {
         region: FIRST_REGION.get(),
         protocol: 2,
-        commands: commands.freeze(),
+        commands,
         ..Request::default()
     }
 }

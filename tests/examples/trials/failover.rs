@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use clap::builder::PossibleValue;
 use clap::{Args, ValueEnum};
-use rustix::process::Signal;
 use tests::process::{Cluster, Load, Server, Verdict, until};
 
 /// Acknowledgements before and after each event.
@@ -91,8 +90,7 @@ fn kill(cluster: &mut Cluster, load: &Load) {
     let leader = cluster.leader(None);
     cluster.nodes[leader].kill();
     load.wait_for(AROUND);
-    cluster.nodes[leader].start_again();
-    cluster.nodes[leader].wait_until_it_answers();
+    cluster.nodes[leader].restart();
 }
 
 fn freeze(leader: &Server, load: &Load) {
@@ -112,11 +110,9 @@ fn transfer(cluster: &Cluster) {
 }
 
 fn restart(cluster: &mut Cluster, at: usize, load: &Load) {
-    cluster.nodes[at].signal(Signal::TERM);
-    assert!(cluster.nodes[at].wait().success());
+    cluster.nodes[at].stop();
     load.wait_for(AROUND);
-    cluster.nodes[at].start_again();
-    cluster.nodes[at].wait_until_it_answers();
+    cluster.nodes[at].restart();
     let node = &cluster.nodes[at];
     until("it knows the leader", || {
         (node.client().info("raft", "raft_leader_id") != "0").then_some(())

@@ -152,3 +152,15 @@ impl Client {
             .to_owned()
     }
 }
+
+/// [`Client::text`] of a command whose arguments have no spaces.
+pub fn say(client: &mut Client, line: &str) -> String {
+    client.text(&Vec::from_iter(line.split(' ')))
+}
+
+/// Checks how the reply to such a command begins.
+#[track_caller]
+pub fn expect(client: &mut Client, line: &str, start: &str) {
+    let reply = say(client, line);
+    assert!(reply.starts_with(start), "{line}: {reply}");
+}

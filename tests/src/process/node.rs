@@ -339,9 +339,25 @@ impl Server {
         next.temporary = self.temporary.take();
         *self = next;
     }
-}
 
-impl Server {
+    /// SIGTERM, and waits for a clean end: with a last checkpoint, and a last backup of the log.
+    pub fn stop(&mut self) {
+        self.signal(Signal::TERM);
+        assert!(self.wait().success());
+    }
+
+    /// [`Self::start_again`], and waits until it answers.
+    pub fn restart(&mut self) {
+        self.start_again();
+        self.wait_until_it_answers();
+    }
+
+    /// [`Self::kill`], then [`Self::restart`].
+    pub fn kill_and_restart(&mut self) {
+        self.kill();
+        self.restart();
+    }
+
     /// Kills it, and its disk is lost: the next start finds an empty one.
     pub fn lose_disk(&mut self) {
         self.kill();

@@ -14,6 +14,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
+use super::{Cluster, free_port};
+
 /// What happens to everything that goes from one node to another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rule {
@@ -72,6 +74,25 @@ impl Default for Proxies {
 impl Proxies {
     /// What the nodes behind them need, because a proxy reads from the first frame who dials.
     pub const OPTIONS: [&str; 2] = ["--cluster-encryption", "no"];
+
+    /// Starts three nodes that reach each other through these proxies. `further_port` may give the node at a place one more option.
+    pub fn start_cluster(
+        &self,
+        options: &[&str],
+        further_port: impl Fn(usize) -> Option<(&'static str, u16)>,
+    ) -> Cluster {
+        Cluster::start_with(&[options, &Self::OPTIONS].concat(), |at, dialed_port| {
+            let bus_port = free_port();
+            self.note_place(at as u64 + 1, at);
+            self.stand_before(at, dialed_port, bus_port);
+            let ports = [
+                ("--cluster-port", bus_port),
+                ("--cluster-announce-bus-port", dialed_port),
+            ];
+            let ports = ports.into_iter().chain(further_port(at));
+            Vec::from_iter(ports.flat_map(|(name, port)| [name.to_owned(), port.to_string()]))
+        })
+    }
 
     /// Stands at `port` before the node at `place`, which listens at `target`.
     pub fn stand_before(&self, place: usize, port: u16, target: u16) {

@@ -1,6 +1,5 @@
 //! The [`Sabotage`]s that change a message, or an entry just before a replica executes it.
 
-use bytes::BytesMut;
 use prost::Message;
 use raft::eraftpb::EntryType;
 use raftstore::CommittedEntry;
@@ -158,11 +157,10 @@ fn break_request(request: &mut Request, machine: &Machine, sabotage: Sabotage) -
 
 /// A request that names no slots, and so passes every check.
 fn command(machine: &Machine, db: u32, args: &[&[u8]]) -> Request {
-    let mut commands = BytesMut::new();
-    framing::push(&mut commands, args);
+    let commands = framing::of([args]);
     Request {
         db,
-        commands: commands.freeze(),
+        commands,
         region: machine.shard().region().get(),
         ..Request::default()
     }

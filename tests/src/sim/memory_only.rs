@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 
-use bytes::BytesMut;
 use state_machine::{KeyState, framing};
 use storage::ids::{FIRST_REGION, StoreId};
 use storage::proto::command::{Request, SettingChange};
@@ -183,13 +182,9 @@ fn library(name: &str) -> String {
 }
 
 fn definition(args: &[&str]) -> Request {
-    let mut commands = BytesMut::new();
-    framing::push(
-        &mut commands,
-        &Vec::from_iter(args.iter().map(|it| it.as_bytes())),
-    );
+    let commands = framing::of([args]);
     Request {
-        commands: commands.freeze(),
+        commands,
         changes_definitions: true,
         ..Request::default()
     }

@@ -2,7 +2,6 @@
 
 use bytes::BytesMut;
 use resp::encode_command;
-use rustix::process::Signal;
 use tests::process::{Client, Cluster, Load, Server, until};
 
 #[test]
@@ -203,10 +202,8 @@ fn connections_finish_when_their_node_stops() {
     let load = Load::start(6, &cluster.ports(), 9);
     for at in 0..3 {
         load.wait_for(300);
-        cluster.nodes[at].signal(Signal::TERM);
-        assert!(cluster.nodes[at].wait().success());
-        cluster.nodes[at].start_again();
-        cluster.nodes[at].wait_until_it_answers();
+        cluster.nodes[at].stop();
+        cluster.nodes[at].restart();
         cluster.wait_until_all_have_everything();
     }
     let verdict = load.stop(9);
@@ -281,8 +278,7 @@ fn a_node_that_missed_too_much_catches_up_by_snapshot() {
         let first: u64 = client.info("raft", "raft_first_index").parse().ok()?;
         (first > last_before + 1).then_some(())
     });
-    cluster.nodes[follower].start_again();
-    cluster.nodes[follower].wait_until_it_answers();
+    cluster.nodes[follower].restart();
     assert_eq!(client.text(&["SET", "while", "it catches up"]), "OK");
     cluster.wait_until_all_have_everything();
     let mut follower_client = cluster.nodes[follower].client();

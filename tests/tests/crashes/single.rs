@@ -15,8 +15,7 @@ fn kill_at_any_moment_loses_nothing_that_was_acknowledged() {
         load.wait_for(500 + 400 * (cycle % 4));
         server.kill();
         verdicts.push(load.stop(cycle));
-        server.start_again();
-        server.wait_until_it_answers();
+        server.restart();
         let mut client = server.client();
         for verdict in &verdicts {
             verdict.check(&mut client);
@@ -34,8 +33,7 @@ fn a_clean_shutdown_keeps_everything_with_every_appendfsync() {
         let verdict = load.stop(1);
         server.signal(Signal::TERM);
         assert!(server.wait().success(), "appendfsync {appendfsync}");
-        server.start_again();
-        server.wait_until_it_answers();
+        server.restart();
         verdict.check(&mut server.client());
     }
 }
@@ -48,8 +46,7 @@ fn a_killed_server_with_everysec_keeps_writes_in_the_page_cache() {
     load.wait_for(2000);
     server.kill();
     let verdict = load.stop(2);
-    server.start_again();
-    server.wait_until_it_answers();
+    server.restart();
     verdict.check(&mut server.client());
 }
 
@@ -70,9 +67,7 @@ fn every_database_expiry_and_large_value_survives() {
     }
     assert_eq!(client.text(&["MSET", "large", &large]), "OK");
     assert_eq!(client.text(&["SET", &long_key, "long"]), "OK");
-    server.kill();
-    server.start_again();
-    server.wait_until_it_answers();
+    server.kill_and_restart();
     let mut client = server.client();
     for db in 0..16 {
         assert_eq!(client.text(&["SELECT", &db.to_string()]), "OK");
@@ -90,8 +85,7 @@ fn a_directory_belongs_to_one_process_and_one_node() {
     let mut server = Server::start(dir.path(), &[]);
     let said = Server::refused(dir.path(), &[]);
     assert!(said.contains("in use by another process"), "{said}");
-    server.signal(Signal::TERM);
-    assert!(server.wait().success());
+    server.stop();
     let peers = "1@127.0.0.1:7001,2@127.0.0.1:7002,3@127.0.0.1:7003";
     let said = Server::refused(
         dir.path(),
@@ -135,11 +129,9 @@ fn waiting_clients_are_notified_of_a_shutdown() {
     let mut server = Server::start(dir.path(), &[]);
     let load = Load::start(8, &[server.port()], 3);
     load.wait_for(500);
-    server.signal(Signal::TERM);
-    assert!(server.wait().success());
+    server.stop();
     let verdict = load.stop(3);
-    server.start_again();
-    server.wait_until_it_answers();
+    server.restart();
     verdict.check(&mut server.client());
     until("the port accepts", || Client::connect(server.port()).ok());
 }

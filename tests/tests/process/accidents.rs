@@ -56,12 +56,10 @@ fn a_duplicate_of_a_running_node_is_refused_without_disturbing_the_cluster() {
     let twin = (cluster.leader(None) + 1) % 3;
     // The copy is older than what the node acknowledges from now on.
     let original = &mut cluster.nodes[twin];
-    original.signal(Signal::TERM);
-    assert!(original.wait().success());
+    original.stop();
     let cloned = dir.path().join("cloned");
     copy(original.dir(), &cloned);
-    original.start_again();
-    original.wait_until_it_answers();
+    original.restart();
     cluster.wait_until_all_have_everything();
 
     let load = Load::start(3, &ports, 11);
@@ -80,8 +78,7 @@ fn a_duplicate_of_a_running_node_is_refused_without_disturbing_the_cluster() {
     cluster.nodes[twin].kill();
     let said = start_as(twin + 1, &ports, &cloned);
     assert!(said.contains(&ran), "{said}");
-    cluster.nodes[twin].start_again();
-    cluster.nodes[twin].wait_until_it_answers();
+    cluster.nodes[twin].restart();
     verdict.check(&mut cluster.nodes[twin].client());
 }
 
@@ -102,8 +99,7 @@ fn a_copy_of_a_cluster_with_its_own_addresses_never_joins_the_original() {
     }
     // Node 1 of the original stays down, so nothing would reject its copy as a duplicate.
     for node in &mut cluster.nodes[1..] {
-        node.start_again();
-        node.wait_until_it_answers();
+        node.restart();
     }
     answers(&cluster.nodes[1], &["GET", "key"], "production");
 
@@ -147,8 +143,7 @@ fn a_node_first_started_with_a_wrong_address_recovers_once_it_is_corrected() {
     });
     nodes[2].kill();
     nodes[2].set_option("--cluster-peers", &right);
-    nodes[2].start_again();
-    nodes[2].wait_until_it_answers();
+    nodes[2].restart();
     until("it has the data", || {
         let reply = nodes[2].client().call(&["GET", "key"]).ok()?;
         (reply.as_str() == Some("value")).then_some(())
@@ -225,8 +220,7 @@ fn a_node_that_cannot_join_reports_why_at_once() {
     refused("other", &joining, "has data of its own");
     // Started alone by mistake, and nothing was written.
     let mut empty = Server::start(&dir.path().join("empty"), &[]);
-    empty.signal(Signal::TERM);
-    assert!(empty.wait().success());
+    empty.stop();
     // While the secret is changed: the member knows only the former one yet.
     let secrets = dir.path().join("secrets");
     std::fs::write(&secrets, format!("the next secret\n{}\n", SECRET[1])).expect("written");

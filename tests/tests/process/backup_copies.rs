@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use tests::process::{Cluster, Server, free_port, until};
 
 use super::backup_history::{back_up, field, forget_series, list, task, warning};
-use super::backups::{files, start, stop, wait_for};
+use super::backups::{files, start, wait_for};
 
 const KEEP_NOTHING: [&str; 2] = ["--backup-keep-days", "0"];
 
@@ -101,7 +101,7 @@ fn a_clone_of_an_idle_node_and_its_original_both_leave_their_series() {
     for node in [&mut clone, &mut original] {
         back_up(node);
         assert!(warning(node).contains("RAFT.BACKUP ADOPT"));
-        stop(node);
+        node.stop();
     }
     assert!(backups.iter().all(|backup| backup.exists()));
     assert_eq!(restored_keys(&url, &shared), ["common"]);
@@ -145,7 +145,7 @@ fn a_copy_of_a_stopped_node_is_restored_only_on_request(prepare: impl Fn(&Path))
     let mut original = start(&data, &url);
     set(&original, "common");
     let own = field(&original, "backup_series");
-    stop(&mut original);
+    original.stop();
     copy(&data, &copied);
     [&data, &copied].into_iter().for_each(|dir| prepare(dir));
 
@@ -153,7 +153,7 @@ fn a_copy_of_a_stopped_node_is_restored_only_on_request(prepare: impl Fn(&Path))
     let of_copy = next_series(&copy, &own);
     set(&copy, "of the copy");
     let moment = back_up(&copy);
-    stop(&mut copy);
+    copy.stop();
     let new = dir.path().join("new");
     for time in ["", &moment] {
         let said = Server::refused(&new, &["--restore", &url, "--restore-time", time]);
@@ -194,18 +194,16 @@ fn a_node_at_another_port_continues_the_history_once_it_adopts_it() {
     let old = field(&node, "backup_series");
     let before = back_up(&node);
     node.move_to(free_port());
-    node.start_again();
-    node.wait_until_it_answers();
+    node.restart();
     let new = next_series(&node, &old);
     set(&node, "key");
     adopt(&node);
-    stop(&mut node);
+    node.stop();
     assert_eq!(restored_keys(&url, ""), ["key"]);
     let (earlier, _dir) = Server::start_temporary(&["--restore", &url, "--restore-time", &before]);
     assert_eq!(earlier.client().text(&["DBSIZE"]), "0");
 
-    node.start_again();
-    node.wait_until_it_answers();
+    node.restart();
     back_up(&node);
     assert_eq!(field(&node, "backup_series"), new);
 }

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 
 use tests::process::{Cluster, Server, until};
 
-use super::backups::{files, start, stop, wait_for};
+use super::backups::{files, start, wait_for};
 
 pub(super) fn field(server: &Server, name: &str) -> String {
     server.client().info("persistence", name)
@@ -81,7 +81,7 @@ fn make_gap(data: &Path, url: &str) -> Server {
     let mut unsaved = Server::start(data, &[]);
     unsaved.client().text(&["SET", "k", "v"]);
     unsaved.client().text(&["RAFT.SNAPSHOT"]);
-    stop(&mut unsaved);
+    unsaved.stop();
     start(data, url)
 }
 
@@ -228,7 +228,7 @@ fn a_lost_head_makes_no_gap_and_a_lost_part_of_the_log_shows() {
     let data = dir.path().join("data");
     let mut server = start(&data, &url);
     server.client().text(&["SET", "k", "v"]);
-    stop(&mut server);
+    server.stop();
     let series = files(&url).remove(0);
     let (segments, head) = (files(series.join("log")), series.join("head"));
     fs::remove_file(&head).expect("removed");

@@ -10,7 +10,7 @@ use tests::process::bucket::{Bucket, Reply, Request};
 use tests::process::{Server, until};
 
 use super::backup_history::{back_up, field, wait_until_it_knows_the_series, warning};
-use super::backups::{stop, wait_for};
+use super::backups::wait_for;
 
 const URL: &str = "s3://bucket/shop";
 
@@ -304,7 +304,7 @@ fn a_backup_survives_an_outage_and_a_stop_does_not_wait_for_it() {
     until("it is under way", || {
         (field(&server, "backup_in_progress") == "1").then_some(())
     });
-    stop(&mut server);
+    server.stop();
 }
 
 /// A node with the least `raft-log-retention`, which has made a backup. Only a full object starts an upload of the log.

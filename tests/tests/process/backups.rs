@@ -38,11 +38,6 @@ pub(super) fn wait_for(server: &Server, status: &str) {
     });
 }
 
-pub(super) fn stop(server: &mut Server) {
-    server.signal(Signal::TERM);
-    assert!(server.wait().success());
-}
-
 pub(super) fn files(dir: impl AsRef<Path>) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).expect("a directory");
     let mut paths: Vec<_> = entries
@@ -71,18 +66,14 @@ fn a_backup_of_one_node_restores_to_three_with_users_and_scripts() {
     };
     assert_eq!(count(&old), "1");
     old.client().text(&["RAFT.SNAPSHOT"]);
-    old.kill();
-    old.start_again();
-    old.wait_until_it_answers();
+    old.kill_and_restart();
     assert_eq!(count(&old), "2");
-    stop(&mut old);
+    old.stop();
     assert!(Server::refused(old.dir(), &["--restore", &url]).contains("has data already"));
 
     let mut new = Cluster::start(&["--restore", &url, "--election-hold-ms", "30000"]);
     assert_eq!(count(&new.nodes[0]), "3");
-    new.nodes[1].kill();
-    new.nodes[1].start_again();
-    new.nodes[1].wait_until_it_answers();
+    new.nodes[1].kill_and_restart();
     assert_eq!(count(&new.nodes[1]), "4");
     assert_eq!(
         new.join(&dir.path().join("fourth"))
@@ -146,7 +137,7 @@ fn damage_is_never_restored_and_the_next_backup_is_sound() {
     );
     let mut old = start(&dir.path().join("old"), &url);
     old.client().text(&["SET", "k", "v"]);
-    stop(&mut old);
+    old.stop();
     let refusal = |time| Server::refused(&new, &["--restore", &url, "--restore-time", time]);
     assert!(refusal("2001-01-01T00:00:00Z").contains("outside the periods"));
     let series = files(&url).remove(0);
@@ -204,7 +195,7 @@ fn a_hole_in_the_log_begins_a_new_series_and_the_old_one_expires() {
             .text(&["RAFT.BACKUP"])
             .contains("backups are off")
     );
-    stop(&mut unsaved);
+    unsaved.stop();
     let server = start(&data, &url);
     until("a second series", || {
         (files(&url).get(1)?.join("backups").exists()).then_some(())
@@ -240,9 +231,7 @@ fn the_series_continues_after_a_kill_while_the_head_lags_behind_pruned_objects()
         client.text(&["INCR", "n"]);
         client.text(&[command]);
     }
-    server.kill();
-    server.start_again();
-    server.wait_until_it_answers();
+    server.kill_and_restart();
     assert!(server.client().text(&["RAFT.BACKUP"]).ends_with('Z'));
     assert_eq!(files(&url), series);
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tests::process::{Cluster, Server, until};
 
-use super::settings::{PATIENT, lead, ok, restart, say, shows, stop, value};
+use super::settings::{PATIENT, lead, ok, restart, say, shows, value};
 
 pub(super) const CACHE: [&str; 4] = ["--maxmemory", "2mb", "--maxmemory-policy", "allkeys-lru"];
 
@@ -83,7 +83,7 @@ fn a_restored_cache_is_a_cache() {
     let url = format!("{}/backups", dir.path().display());
     let mut old = roomy_cache(&dir.path().join("old"), &["--backup-url", &url]);
     shows(&old, "INFO persistence", "backup_status:ok");
-    stop(&mut old);
+    old.stop();
     let options = [&CACHE[..], &["--restore", &url]].concat();
     is_cut_down(&Server::start(&dir.path().join("new"), &options));
 }
@@ -222,10 +222,10 @@ fn the_marker_file_of_a_cache_counts_as_consent() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = Server::start(dir.path(), &[]);
     fill(&server);
-    stop(&mut server);
+    server.stop();
     restart(&mut server, &CACHE);
     is_kept(&server);
-    stop(&mut server);
+    server.stop();
     std::fs::write(dir.path().join("cache"), "").expect("written");
     restart(&mut server, &[]);
     is_cut_down(&server);

@@ -37,8 +37,7 @@ pub(super) fn restart_with_http(node: &mut Server) -> u16 {
     let port = free_port();
     node.kill();
     node.add_options(&["--metrics-port", &port.to_string()]);
-    node.start_again();
-    node.wait_until_it_answers();
+    node.restart();
     port
 }
 
@@ -112,8 +111,7 @@ fn a_removed_node_says_so_and_blames_nobody() {
             (client.info("raft", "raft_members") == "2").then_some(())
         });
         if !hears_of_it {
-            cluster.nodes[2].start_again();
-            cluster.nodes[2].wait_until_it_answers();
+            cluster.nodes[2].restart();
         }
         until("its series end", || {
             (!http(stays, "GET", "/metrics").contains(series)).then_some(())

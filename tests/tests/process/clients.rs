@@ -187,8 +187,7 @@ fn a_pause_holds_for_a_node_that_was_down() {
     let length_ms = PAUSE.as_millis().to_string();
     let pause = ["CLIENT", "PAUSE", &length_ms, "WRITE"];
     assert_eq!(judge.text(&pause), "OK");
-    cluster.nodes[lost].start_again();
-    cluster.nodes[lost].wait_until_it_answers();
+    cluster.nodes[lost].restart();
     let mut client = cluster.nodes[lost].client();
     assert_eq!(client.text(&["GET", "k"]), "(nil)", "reads do not wait");
     assert_eq!(client.text(&["SET", "k", "1"]), "OK");

@@ -18,16 +18,6 @@ fn has(node: &Server, key: &str) -> bool {
     node.client().text(&["EXISTS", key]) == "1"
 }
 
-fn stop(node: &mut Server) {
-    node.signal(Signal::TERM);
-    assert!(node.wait().success());
-}
-
-fn restart(node: &mut Server) {
-    node.start_again();
-    node.wait_until_it_answers();
-}
-
 /// Cuts the node's journal in front of the first write of `key`.
 fn truncate_journal_at(dir: &Path, key: &str) {
     let path = dir.join("raft/0.jnl");
@@ -47,8 +37,8 @@ fn a_single_node_whose_log_has_lost_writes_starts_only_if_that_is_accepted() {
     for fault in faults {
         let (mut node, _dir) = Server::start_temporary(&[]);
         set(&node, "in-a-checkpoint");
-        stop(&mut node);
-        restart(&mut node);
+        node.stop();
+        node.restart();
         set(&node, "only-in-the-log");
         node.kill();
         fault(node.dir());
@@ -61,12 +51,12 @@ fn a_single_node_whose_log_has_lost_writes_starts_only_if_that_is_accepted() {
             );
         }
         node.add_options(&ACCEPT);
-        restart(&mut node);
+        node.restart();
         set(&node, "after-the-loss");
         assert!(has(&node, "in-a-checkpoint") && !has(&node, "only-in-the-log"));
         node.kill();
         node.set_option(ACCEPT[0], "no");
-        restart(&mut node);
+        node.restart();
         assert!(has(&node, "in-a-checkpoint") && has(&node, "after-the-loss"));
     }
 }
@@ -82,7 +72,7 @@ fn a_follower_with_a_truncated_journal_elects_no_leader_that_lacks_its_writes() 
     cluster.nodes[damaged].kill();
     truncate_journal_at(cluster.nodes[damaged].dir(), "on-two-nodes");
 
-    restart(&mut cluster.nodes[lagging]);
+    cluster.nodes[lagging].restart();
     let said = cluster.nodes[damaged].refuses_to_start_again();
     assert!(
         said.contains("raft/0.jnl") && said.contains("RAFT.NODE REMOVE"),
@@ -91,7 +81,7 @@ fn a_follower_with_a_truncated_journal_elects_no_leader_that_lacks_its_writes() 
     cluster.nodes[damaged].add_options(&ACCEPT);
     let said = cluster.nodes[damaged].refuses_to_start_again();
     assert!(said.contains("replace this node instead"), "{said}");
-    restart(&mut cluster.nodes[leader]);
+    cluster.nodes[leader].restart();
     until("the write is still there", || {
         has(&cluster.nodes[lagging], "on-two-nodes").then_some(())
     });
@@ -102,7 +92,7 @@ fn a_start_with_a_missing_part_succeeds_once_that_part_is_back() {
     let aside = tempfile::tempdir().expect("a directory");
     let (mut node, _dir) = Server::start_temporary(&[]);
     set(&node, "key");
-    stop(&mut node);
+    node.stop();
     for name in [
         "kv",
         "raft",
@@ -122,9 +112,9 @@ fn a_start_with_a_missing_part_succeeds_once_that_part_is_back() {
         );
         // This fails if the start has created anything in its place.
         fs::rename(&kept, &path).expect("it can be put back");
-        restart(&mut node);
+        node.restart();
         assert!(has(&node, "key"), "{name}");
-        stop(&mut node);
+        node.stop();
     }
 }
 

@@ -2,17 +2,7 @@
 
 use std::net::SocketAddr;
 
-use tests::process::{Client, Cluster, Server, until, wait_for_equal_digests};
-
-fn say(client: &mut Client, line: &str) -> String {
-    client.text(&line.split(' ').collect::<Vec<_>>())
-}
-
-#[track_caller]
-fn expect(client: &mut Client, line: &str, start: &str) {
-    let reply = say(client, line);
-    assert!(reply.starts_with(start), "{line}: {reply}");
-}
+use tests::process::{Client, Cluster, Server, expect, say, until, wait_for_equal_digests};
 
 const OUT_OF_RANGE: &str = "ERR DB index is out of range";
 
@@ -72,8 +62,7 @@ fn nodes_that_differ_execute_alike_and_keep_all_keys() {
     let node = &mut cluster.nodes[at];
     node.kill();
     node.add_options(&["--databases", "4"]);
-    node.start_again();
-    node.wait_until_it_answers();
+    node.restart();
     let narrow = &mut node.client();
     has_four_databases(narrow);
     expect(wide, "SWAPDB 8 9", "OK");

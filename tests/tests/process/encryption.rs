@@ -4,7 +4,7 @@ use std::fs;
 
 use tests::process::{Cluster, Server, until};
 
-use super::s3::{Site, VALUE, stop, wait_for};
+use super::s3::{Site, VALUE, wait_for};
 
 const OLD_KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
 const NEW_KEY: &str = "F0F1F2F3F4F5F6F7F8F9FAFBFCFDFEFF101112131415161718191A1B1C1D1E1F";
@@ -76,21 +76,19 @@ fn a_node_without_the_right_key_neither_writes_nor_deletes() {
     let objects = site.bucket.objects();
     server.client().text(&["SET", "k", VALUE]);
     assert!(server.client().text(&["RAFT.BACKUP"]).contains("lacks"));
-    stop(&mut server);
+    server.stop();
     server.set_option("--backup-key-file", "");
-    server.start_again();
-    server.wait_until_it_answers();
+    server.restart();
     wait_for(&server, "backup_problem", "Set backup-key-file");
     assert!(server.client().text(&["RAFT.BACKUP"]).contains("encrypted"));
-    stop(&mut server);
+    server.stop();
     assert!(site.bucket.objects() == objects);
 
     set_keys(&mut site, &[OLD_KEY]);
     server.set_option("--backup-key-file", &keys);
-    server.start_again();
-    server.wait_until_it_answers();
+    server.restart();
     wait_for(&server, "backup_status", "ok");
-    stop(&mut server);
+    server.stop();
     site.assert_restores();
 }
 
@@ -107,7 +105,7 @@ fn encryption_is_turned_on_and_the_key_is_changed_while_backups_continue() {
     set_keys(&mut site, &[NEW_KEY, OLD_KEY, "unencrypted"]);
     back_up(&server);
     assert_eq!(server.client().info("persistence", "backup_failures"), "0");
-    stop(&mut server);
+    server.stop();
     assert!(!shows_the_value(&site));
     site.assert_restores();
     set_keys(&mut site, &[NEW_KEY, OLD_KEY]);
@@ -162,8 +160,7 @@ fn a_member_with_the_key_reports_a_leader_without_it() {
     let keys = set_keys(&mut site, &[OLD_KEY]);
     // It must not come to lead.
     member.add_options(&["--backup-key-file", &keys, "--election-timeout-ms", "30000"]);
-    member.start_again();
-    member.wait_until_it_answers();
+    member.restart();
     wait_for(member, "backup_problem", "is not encrypted");
     set_keys(&mut site, &[OLD_KEY, "unencrypted"]);
     wait_for_finding(member, "Another node writes backups unencrypted");

@@ -63,9 +63,7 @@ impl Nodes {
 
     /// The others' links to it begin anew.
     fn restart(&mut self, at: usize) {
-        self.servers[at].kill();
-        self.servers[at].start_again();
-        self.servers[at].wait_until_it_answers();
+        self.servers[at].kill_and_restart();
     }
 
     /// Each node executes what it is sent, itself or by way of the leader.

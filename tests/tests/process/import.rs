@@ -131,8 +131,7 @@ fn an_import_reaches_all_nodes_of_a_cluster() {
     let importing = (cluster.leader(None) + 1) % 3;
     cluster.nodes[importing].kill();
     cluster.nodes[importing].add_options(&["--import", text(&file)]);
-    cluster.nodes[importing].start_again();
-    cluster.nodes[importing].wait_until_it_answers();
+    cluster.nodes[importing].restart();
     cluster.wait_until_all_have_everything();
     for node in &cluster.nodes {
         let mut client = node.client();
@@ -174,9 +173,7 @@ fn clients_are_told_of_an_import_and_it_is_done_once() {
     let options = ["--import", text(&file)];
     let mut server = Server::start(&data, &options);
     assert_eq!(server.client().text(&["DEL", "k000"]), "1");
-    server.kill();
-    server.start_again();
-    server.wait_until_it_answers();
+    server.kill_and_restart();
     assert_eq!(server.client().text(&["DBSIZE"]), "2");
     drop(server);
     let other = written(dir.path().join("other.rdb"), &rdb(4));

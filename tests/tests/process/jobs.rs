@@ -196,8 +196,7 @@ fn stop_under_load(node: &mut Server, producer_port: u16) {
         (producer.join().expect("no panic"), found)
     });
     assert!(node.wait().success());
-    node.start_again();
-    node.wait_until_it_answers();
+    node.restart();
     let mut client = node.client();
     until("it serves", || {
         client.call(&["LLEN", "jobs"]).ok()?.as_integer()
@@ -233,22 +232,9 @@ pub(crate) fn start_behind(proxies: &Proxies, options: &[&str]) -> Cluster {
     let options = [
         options,
         &["--read-leases", "yes", "--election-hold-ms", "1000"],
-        &Proxies::OPTIONS,
     ]
     .concat();
-    Cluster::start_with(&options, |at, dialed_port| {
-        let bus_port = free_port();
-        proxies.note_place(at as u64 + 1, at);
-        proxies.stand_before(at, dialed_port, bus_port);
-        let ports = [
-            ("--cluster-port", bus_port),
-            ("--cluster-announce-bus-port", dialed_port),
-        ];
-        ports
-            .iter()
-            .flat_map(|(name, port)| [name.to_string(), port.to_string()])
-            .collect()
-    })
+    proxies.start_cluster(&options, |_| None)
 }
 
 /// Applies a rule to everything that the other nodes send to one.

@@ -2,11 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use tests::process::{Client, Cluster, Server, until};
-
-fn say(client: &mut Client, line: &str) -> String {
-    client.text(&line.split(' ').collect::<Vec<_>>())
-}
+use tests::process::{Client, Cluster, Server, say, until};
 
 /// A connection that has logged in with `USER PASSWORD`, as soon as that works.
 fn login(node: &Server, credentials: &str) -> Client {

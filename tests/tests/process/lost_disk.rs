@@ -24,8 +24,7 @@ fn a_node_without_its_disk_refuses_to_vote_and_is_replaced() {
     let leads = cluster.nodes[other].client().info("raft", "raft_role");
     assert_ne!(leads, "leader");
 
-    cluster.nodes[leader].start_again();
-    cluster.nodes[leader].wait_until_it_answers();
+    cluster.nodes[leader].restart();
     let member = cluster.leader(Some(lost));
     until("the lost node is removed", || {
         let mut client = cluster.nodes[member].client();

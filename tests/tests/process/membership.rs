@@ -68,8 +68,7 @@ fn a_single_node_becomes_a_cluster_under_load_and_survives_its_initial_member() 
     let mut client = second.client();
     assert_eq!(client.text(&["SET", "after", "the founder"]), "OK");
     verdict.check(&mut third.client());
-    first.start_again();
-    first.wait_until_it_answers();
+    first.restart();
     until("the founder catches up", || {
         (first.client().text(&["GET", "after"]) == "the founder").then_some(())
     });
@@ -169,10 +168,8 @@ fn a_rolling_restart_makes_no_client_wait_for_an_election() {
         load.wait_for(200);
         let leads = nodes[at].client().info("raft", "raft_role") == "leader";
         let before = elections(&nodes);
-        nodes[at].signal(Signal::TERM);
-        assert!(nodes[at].wait().success());
-        nodes[at].start_again();
-        nodes[at].wait_until_it_answers();
+        nodes[at].stop();
+        nodes[at].restart();
         let node = &nodes[at];
         until("it follows again", || {
             (node.client().info("raft", "raft_leader_id") != "0").then_some(())
@@ -351,8 +348,7 @@ fn the_leader_is_removed_by_one_command() {
     let text = error(&mut client, &["RAFT.NODE", "REMOVE", "1"]);
     assert!(text.contains("writes would stop"), "{text}");
     assert_eq!(client.info("raft", "raft_leader_id"), "1", "it still leads");
-    third.start_again();
-    third.wait_until_it_answers();
+    third.restart();
     until("it answers", || {
         let dry = client.text(&["RAFT.NODE", "REMOVE", "1", "DRYRUN"]);
         (!dry.contains("writes stop")).then_some(())

@@ -333,8 +333,7 @@ fn a_leader_with_the_only_copy_passes_it_on_before_it_stops() {
             == 2)
             .then_some(())
     });
-    cluster.nodes[0].signal(Signal::TERM);
-    assert!(cluster.nodes[0].wait().success());
+    cluster.nodes[0].stop();
     assert_eq!(ask(&mut serving(&cluster.nodes[1]), "DBSIZE"), "100");
 }
 
@@ -358,8 +357,7 @@ fn values_reach_the_disk_only_when_they_are_saved() {
     assert_eq!(ask(&mut client, "GETDEL key"), VALUE);
     assert!(client.call(&["SHUTDOWN", "NOSAVE"]).is_err());
     nodes[0].wait();
-    nodes[0].start_again();
-    nodes[0].wait_until_it_answers();
+    nodes[0].restart();
     assert_eq!(ask(&mut serving(&nodes[0]), "DBSIZE"), "0");
 }
 

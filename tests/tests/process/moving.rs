@@ -1,10 +1,6 @@
 //! REPLICAOF and MIGRATE between servers of our own. `tests/suites/moving.sh` has redis-server on the other side.
 
-use tests::process::{Client, Cluster, Server, until};
-
-fn say(client: &mut Client, command: &str) -> String {
-    client.text(&command.split(' ').collect::<Vec<_>>())
-}
+use tests::process::{Client, Cluster, Server, say, until};
 
 fn becomes(client: &mut Client, command: &str, part: &str) {
     until(command, || {

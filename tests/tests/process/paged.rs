@@ -134,9 +134,7 @@ fn they_move_between_regions_and_survive_a_kill() {
     for server in [&plain, &sharded] {
         add(server, "1001", "1050");
     }
-    sharded.kill();
-    sharded.start_again();
-    sharded.wait_until_it_answers();
+    sharded.kill_and_restart();
     assert_goes_on_alike(&sharded, &plain);
 }
 
@@ -147,8 +145,7 @@ fn a_backup_restores_them() {
     let (mut source, _dir) = filled(&[]);
     source.kill();
     source.add_options(&["--backup-url", &url, "--backup-interval", "31536000"]);
-    source.start_again();
-    source.wait_until_it_answers();
+    source.restart();
     until("a backup", || {
         (source.client().info("persistence", "backup_last_time") != "0").then_some(())
     });

@@ -31,12 +31,6 @@ fn cluster(options: &[&str]) -> Cluster {
     cluster
 }
 
-fn restart(node: &mut Server) {
-    node.kill();
-    node.start_again();
-    node.wait_until_it_answers();
-}
-
 /// A client whose command waits for the end of the pause.
 fn waiting(node: &Server, command: &str) -> Client {
     let (mut client, mut judge) = (node.client(), node.client());
@@ -63,7 +57,7 @@ fn a_pause_holds_while_one_node_after_the_other_restarts() {
     pause(&cluster.nodes[leader], "WRITE");
     let mut writers = [1, 2, 0].map(|step| {
         let node = &mut cluster.nodes[(leader + step) % 3];
-        restart(node);
+        node.kill_and_restart();
         waiting(node, "INCR n")
     });
     let now = cluster.leader(None);
@@ -134,7 +128,7 @@ fn a_node_that_was_down_at_the_end_of_a_pause_takes_writes() {
     cluster.wait_until_all_have_everything();
     cluster.nodes[lost].kill();
     unpause(&cluster.nodes[leader]);
-    restart(&mut cluster.nodes[lost]);
+    cluster.nodes[lost].kill_and_restart();
     until("it takes a write", || {
         (cluster.nodes[lost].client().text(&["SET", "k", "1"]) == "OK").then_some(())
     });
@@ -149,15 +143,15 @@ fn a_single_node_keeps_its_pause_and_lets_it_be_ended_after_a_restart() {
     pause(&node, "ALL");
     let error = node.client().text(&["NOSUCH"]);
     assert!(error.starts_with("ERR unknown command"), "it does not wait");
-    restart(&mut node);
+    node.kill_and_restart();
     drop(waiting(&node, "GET k"));
     let _ = node.client().call(&["SHUTDOWN"]);
     node.wait();
-    restart(&mut node);
+    node.kill_and_restart();
     let mut reader = waiting(&node, "STRLEN k");
     unpause(&node);
     assert_eq!(number(&mut reader), 1);
-    restart(&mut node);
+    node.kill_and_restart();
     assert_eq!(node.client().text(&["INCR", "k"]), "8");
 }
 

@@ -84,9 +84,7 @@ fn messages_of_scripts_reach_all_nodes() {
             assert_eq!(heard(subscriber), text);
             assert_eq!(node.client().text(&["GET", "k"]), text);
         }
-        cluster.nodes[follower].kill();
-        cluster.nodes[follower].start_again();
-        cluster.nodes[follower].wait_until_it_answers();
+        cluster.nodes[follower].kill_and_restart();
     }
 }
 
@@ -166,8 +164,7 @@ fn a_restarted_node_reports_nothing_of_its_downtime() {
     assert_eq!(publisher.text(&["SET", "old", "1"]), "OK");
     cluster.nodes[leader].kill();
     cluster.nodes[other].kill();
-    cluster.nodes[lost].start_again();
-    cluster.nodes[lost].wait_until_it_answers();
+    cluster.nodes[lost].restart();
     let node = &cluster.nodes[lost];
     let mut unsure = ["c", "__keyevent@0__:set"].map(|channel| subscriber(node, channel));
     let mut calm = subscriber(node, "calm");
@@ -263,9 +260,7 @@ fn a_node_gets_messages_only_once_it_has_a_subscriber() {
             (!before.is_empty() && forwarded() == before).then_some(())
         });
         if is_restarted {
-            cluster.nodes[quiet].kill();
-            cluster.nodes[quiet].start_again();
-            cluster.nodes[quiet].wait_until_it_answers();
+            cluster.nodes[quiet].kill_and_restart();
         }
         let mut listener = subscriber(&cluster.nodes[quiet], "c");
         assert_eq!(publisher.text(&["PUBLISH", "c", "first"]), "1");
@@ -286,8 +281,7 @@ fn a_killed_node_disturbs_no_subscriber() {
     cluster.nodes[leader].kill();
     wait_for_the_end(&mut lost);
     assert_eq!(publisher.text(&["PUBLISH", "c", "between"]), "2");
-    cluster.nodes[leader].start_again();
-    cluster.nodes[leader].wait_until_it_answers();
+    cluster.nodes[leader].restart();
     // It is told that it has missed messages; only then is it sent any.
     until("the node is reached again", || {
         let mut back = cluster.nodes[leader].client();

@@ -78,9 +78,7 @@ fn random_scripts_do_the_same_on_nodes_of_any_age() {
     println!("seed {seed}");
     let mut failed = 0;
     for restarted in 0..3 {
-        cluster.nodes[restarted].kill();
-        cluster.nodes[restarted].start_again();
-        cluster.nodes[restarted].wait_until_it_answers();
+        cluster.nodes[restarted].kill_and_restart();
         cluster.wait_until_all_have_everything();
         let mut clients: Vec<Client> = cluster.nodes.iter().map(Server::client).collect();
         for _ in 0..count {

@@ -106,9 +106,7 @@ fn deleting_a_large_hash_does_not_bring_its_values_into_memory() {
     Items { seed: 42 }.load(&mut server.client(), &["HSET", "hash"]);
     run(&mut server.client(), &["RAFT.SNAPSHOT"]);
     // A new process has no peak from the writes.
-    server.kill();
-    server.start_again();
-    server.wait_until_it_answers();
+    server.kill_and_restart();
     let (mut client, tables) = (server.client(), dir.path().join("kv/keyspaces"));
     let process = client.info("server", "process_id");
     let peak_mb = || usage(&process).expect("the server lives").0;

@@ -123,9 +123,7 @@ fn every_member_of_a_recovered_cluster_stops_the_old_majority() {
 
     // It must know from its own disk.
     second.kill();
-    reused.kill();
-    reused.start_again();
-    reused.wait_until_it_answers();
+    reused.kill_and_restart();
     old.iter_mut().for_each(Server::start_again);
     for node in &mut old {
         assert!(!node.wait().success());

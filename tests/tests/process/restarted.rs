@@ -53,8 +53,7 @@ fn scripts_and_spop_see_the_same_element_order_after_a_restart() {
     follower.wait();
     // It has no room for the sorted set.
     follower.add_options(&["--maxmemory", "1mb"]);
-    follower.start_again();
-    follower.wait_until_it_answers();
+    follower.restart();
     for (nth, read) in (1..).zip(READS) {
         let script = ["EVAL", KEEP, "0"].into_iter().chain(read.split(' '));
         assert_eq!(client.text(&script.collect::<Vec<_>>()), nth.to_string());
@@ -95,10 +94,8 @@ fn a_restarted_node_loads_all_keys_while_clients_write() {
         });
         client.send(writes.as_bytes()).expect("it is sent");
         (0..KEYS).for_each(|_| drop(client.reply().expect("a reply")));
-        node.signal(Signal::TERM);
-        assert!(node.wait().success());
-        node.start_again();
-        node.wait_until_it_answers();
+        node.stop();
+        node.restart();
         let mut client = node.client();
         until("all keys are in memory", || {
             assert_eq!(client.text(&["SET", "plain1", "new"]), "OK");

@@ -7,6 +7,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::backups::files;
 use rand::SeedableRng;
 use rand::distr::{Alphanumeric, SampleString};
 use rand_chacha::ChaCha8Rng;
@@ -103,25 +104,11 @@ impl Site {
     }
 }
 
-fn files(dir: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir).expect("a directory");
-    let mut paths: Vec<_> = entries
-        .map(|entry| entry.expect("an entry").path())
-        .collect();
-    paths.sort();
-    paths
-}
-
 fn get(port: u16, path: &str) -> Option<String> {
     let (mut stream, mut response) = (TcpStream::connect(("127.0.0.1", port)).ok()?, String::new());
     write!(stream, "GET {path} HTTP/1.0\r\n\r\n").ok()?;
     stream.read_to_string(&mut response).ok()?;
     Some(response)
-}
-
-fn stop(mut server: Server) {
-    server.signal(Signal::TERM);
-    assert!(server.wait().success());
 }
 
 fn back_up(server: &Server) {
@@ -148,7 +135,7 @@ fn an_older_backup_and_the_log_stand_in_for_a_damaged_one() {
         back_up(&old);
     }
     count(&old);
-    stop(old);
+    old.stop();
     damage(site.objects("parts").last().expect("a part"));
     assert_eq!(count(&site.restore("one")), "4");
     damage(&site.objects("backups")[1]);
@@ -182,7 +169,7 @@ fn a_killed_restore_resumes_and_answers_probes() {
     old.client().text(&["EVAL", script, "0", &value]);
     back_up(&old);
     count(&old);
-    stop(old);
+    old.stop();
     let parts = site.objects("parts");
     let [.., first, _, _, fourth] = &parts[..] else {
         panic!("four parts: {parts:?}");
@@ -210,10 +197,10 @@ fn the_newest_series_is_taken_unless_its_cluster_began_empty() {
     for _ in 0..20 {
         count(&first);
     }
-    stop(first);
+    first.stop();
     let second = site.serve("second", &["--restore", &site.url]);
     assert_eq!(count(&second), "21");
-    stop(second);
+    second.stop();
     assert_eq!(count(&site.restore("third")), "22");
     let port = free_port().to_string();
     let peers = format!("1@127.0.0.1:{port},2@127.0.0.1:{}", free_port());
@@ -244,7 +231,7 @@ fn older_data_is_never_restored_in_place_of_a_series_with_missing_backups() {
     until("a later head", || {
         (field("backup_log_time").ok()? > backup_time + 1).then_some(())
     });
-    stop(second);
+    second.stop();
     let newest = files(Path::new(&site.url)).pop().expect("a series");
     fs::remove_dir_all(newest.join("backups")).expect("removed");
 

@@ -185,25 +185,9 @@ fn run(client: &mut Client, user: &str, command: &str) -> String {
 fn start_behind(proxies: &Proxies, acl_file: &Path) -> (Cluster, [u16; 3]) {
     std::fs::write(acl_file, "").expect("an ACL file");
     let sentinel_ports = [(); 3].map(|()| free_port());
-    let options = [
-        ["--aclfile", acl_file.to_str().expect("UTF-8")],
-        Proxies::OPTIONS,
-    ]
-    .concat();
-    let cluster = Cluster::start_with(&options, |at, dialed_port| {
-        let bus_port = free_port();
-        proxies.note_place(at as u64 + 1, at);
-        proxies.stand_before(at, dialed_port, bus_port);
-        let ports = [
-            ("--cluster-port", bus_port),
-            ("--cluster-announce-bus-port", dialed_port),
-            ("--sentinel-port", sentinel_ports[at]),
-        ];
-        ports
-            .iter()
-            .flat_map(|(name, port)| [name.to_string(), port.to_string()])
-            .collect()
-    });
+    let options = ["--aclfile", acl_file.to_str().expect("UTF-8")];
+    let cluster =
+        proxies.start_cluster(&options, |at| Some(("--sentinel-port", sentinel_ports[at])));
     (cluster, sentinel_ports)
 }
 
@@ -378,8 +362,7 @@ fn a_deleted_user_stays_deleted_on_a_majority_that_restarts_without_a_quorum() {
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     let mut refusals = 0;
     for node in &mut cluster.nodes {
-        node.start_again();
-        node.wait_until_it_answers();
+        node.restart();
         refusals +=
             usize::from(call(&mut node.client(), "AUTH former password").contains("WRONGPASS"));
         node.kill();

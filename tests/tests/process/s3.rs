@@ -78,7 +78,7 @@ impl Site {
         let mut server = self.start(&[]);
         wait_for(&server, "backup_status", "ok");
         server.client().text(&["SET", "k", VALUE]);
-        stop(&mut server);
+        server.stop();
     }
 
     /// Restores the bucket, and expects the data of [`Self::fill`].
@@ -124,11 +124,6 @@ pub(crate) fn wait_for(server: &Server, field: &str, text: &str) {
         let value = info.lines().find_map(|line| line.strip_prefix(field))?;
         value.contains(text).then_some(())
     });
-}
-
-pub(crate) fn stop(server: &mut Server) {
-    server.signal(Signal::TERM);
-    assert!(server.wait().success());
 }
 
 pub(crate) fn log_of(server: &Server) -> String {
@@ -259,7 +254,7 @@ fn a_failing_bucket_shows_in_the_status_and_does_not_hold_up_a_shutdown() {
     site.bucket.set_rule(|_| Reply::Serve);
     wait_for(&server, "backup_status", "ok");
     site.bucket.set_rule(|_| Reply::HangUp);
-    stop(&mut server);
+    server.stop();
 }
 
 #[test]
@@ -336,7 +331,7 @@ fn backups_continue_where_deletions_are_refused() {
     server.client().text(&["SET", "k", VALUE]);
     let reply = server.client().call(&["RAFT.BACKUP"]).expect("a reply");
     assert!(!reply.is_error(), "{reply:?}");
-    stop(&mut server);
+    server.stop();
     assert!(log_of(&server).contains("cannot delete s3://bucket/shop/"));
     site.assert_restores();
 }
@@ -385,7 +380,7 @@ fn a_backup_under_way_survives_failures_and_does_not_hold_up_a_shutdown() {
     operator.send(b"RAFT.BACKUP\r\n").expect("sent");
     let retries = || log_of(&server).matches("Trying again").count();
     until("it tries again", || (retries() == 2).then_some(()));
-    stop(&mut server);
+    server.stop();
 }
 
 #[test]

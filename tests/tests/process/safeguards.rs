@@ -2,11 +2,7 @@
 
 use std::sync::Arc;
 
-use tests::process::{Client, Cluster, Server, free_port, until};
-
-fn say(client: &mut Client, line: &str) -> String {
-    client.text(&line.split(' ').collect::<Vec<_>>())
-}
+use tests::process::{Client, Cluster, Server, free_port, say, until};
 
 #[track_caller]
 fn expect(client: &mut Client, line: &str, part: &str) {
@@ -125,8 +121,7 @@ fn replica_priority_decides_who_leads() {
     cluster.nodes[other].kill();
     expect(&mut clients[preferred], "SET key kept", "OK");
     cluster.nodes[preferred].kill();
-    cluster.nodes[other].start_again();
-    cluster.nodes[other].wait_until_it_answers();
+    cluster.nodes[other].restart();
     let client = &mut cluster.nodes[other].client();
     becomes(client, "INFO raft", "raft_role:leader");
     becomes(client, "GET key", "kept");

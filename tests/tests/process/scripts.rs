@@ -187,9 +187,7 @@ fn the_leaders_limit_ends_a_script_on_every_node_and_after_a_restart() {
     );
     let ended = client.text(&["EVAL", LONG, "0"]);
     assert!(ended.contains("script-max-work-ms allows (50)"), "{ended}");
-    cluster.nodes[leader].kill();
-    cluster.nodes[leader].start_again();
-    cluster.nodes[leader].wait_until_it_answers();
+    cluster.nodes[leader].kill_and_restart();
     cluster.wait_until_all_have_everything();
     for node in &cluster.nodes {
         let mut client = node.client();

@@ -362,9 +362,7 @@ fn a_node_that_began_alone_while_its_cluster_was_unreachable_yields_to_it() {
     assert_waits(&mut first, "send it RAFT.CLUSTER INIT");
     first.init();
     wait_for_reply(&first, &["SET", "lock", "second owner"], "OK");
-    first.kill();
-    first.start_again();
-    first.wait_until_it_answers();
+    first.kill_and_restart();
 
     [&mut second, &mut third]
         .into_iter()

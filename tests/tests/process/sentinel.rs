@@ -244,8 +244,7 @@ impl Trio {
             return server.go_on();
         }
         server.wait();
-        server.start_again();
-        server.wait_until_it_answers();
+        server.restart();
     }
 }
 

@@ -199,8 +199,7 @@ fn a_reader_waits_for_a_series_on_disk() {
     last(&mut server.client(), &commands);
     server.kill();
     server.add_options(&["--maxmemory", "1"]);
-    server.start_again();
-    server.wait_until_it_answers();
+    server.restart();
     let mut reader = wait(&server, server.client(), "TS.READ t 1000 BLOCK 0 1002");
     let client = &mut server.client();
     last(client, "TS.ADD t 2000 1");

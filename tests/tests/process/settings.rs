@@ -41,17 +41,10 @@ pub(super) fn lead(server: &Server) {
     });
 }
 
-/// Stops it with a last checkpoint and a last backup of the log.
-pub(super) fn stop(server: &mut Server) {
-    server.signal(Signal::TERM);
-    assert!(server.wait().success());
-}
-
 pub(super) fn restart(server: &mut Server, options: &[&str]) {
     server.kill();
     server.add_options(options);
-    server.start_again();
-    server.wait_until_it_answers();
+    server.restart();
 }
 
 pub(super) fn value(server: &Server, name: &str) -> String {
@@ -135,7 +128,7 @@ fn a_single_node_forgets_config_set_unless_the_directive_is_set_for_the_cluster(
     assert!(say(&server, "LATENCY DOCTOR").contains(reported));
     restart(&mut server, &[]);
     gets(&server, "maxmemory-samples", "3");
-    stop(&mut server);
+    server.stop();
     restart(&mut server, &[]);
     assert_eq!(
         samples(&server),

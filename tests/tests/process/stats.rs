@@ -216,9 +216,7 @@ fn keysizes_counts_keys_in_memory_and_on_disk() {
             "# Keysizes\r\ndb0_distrib_strings_sizes:0=1,2=3000,2M=1\r\ndb0_distrib_sets_items:2K=1\r\ndb2_distrib_lists_items:1=1\r\n"
         );
         server.client().text(&["RAFT.SNAPSHOT"]);
-        server.kill();
-        server.start_again();
-        server.wait_until_it_answers();
+        server.kill_and_restart();
         until("the keys", || {
             (server.client().text(&["DBSIZE"]) == "3003").then_some(())
         });

@@ -21,8 +21,7 @@ pub(super) fn open_page(node: &mut Server) -> u16 {
     let port = free_port();
     node.kill();
     node.add_options(&["--metrics-port", &port.to_string()]);
-    node.start_again();
-    node.wait_until_it_answers();
+    node.restart();
     port
 }
 

@@ -150,9 +150,7 @@ fn existing_data_and_the_configuration_file_stay_untouched() {
     server.stop(Signal::TERM);
 
     assert_eq!(fs::read_to_string(&file).expect("read"), configuration);
-    real.kill();
-    real.start_again();
-    real.wait_until_it_answers();
+    real.kill_and_restart();
     assert_eq!(real.client().text(&["GET", "key"]), "real");
 }
 

@@ -275,8 +275,7 @@ fn a_cluster_is_changed_over_to_tls_node_by_node_under_load() {
         node.signal(Signal::TERM);
         node.wait();
         node.set_option(directive, "yes");
-        node.start_again();
-        node.wait_until_it_answers();
+        node.restart();
         cluster.wait_until_all_have_everything();
         load.wait_for(100);
     }

@@ -32,9 +32,7 @@ fn options_hold_and_the_value_survives_a_crash() {
     assert_eq!(watcher.text(&["EXEC"]), "(nil)");
     assert_eq!(client.text(&["SETNX", "k", &second]), "0");
     assert!(client.text(&["SET", "k", &second, "KEEPTTL", "GET"]) == first);
-    server.kill();
-    server.start_again();
-    server.wait_until_it_answers();
+    server.kill_and_restart();
     assert!(server.client().text(&["GET", "k"]) == second);
     assert_eq!(server.client().text(&["PERSIST", "k"]), "1");
 }

@@ -4,17 +4,7 @@ mod taken_away;
 
 use std::io::Read;
 
-use tests::process::{Client, Cluster, Server, until};
-
-fn say(client: &mut Client, line: &str) -> String {
-    client.text(&line.split(' ').collect::<Vec<_>>())
-}
-
-#[track_caller]
-fn expect(client: &mut Client, line: &str, start: &str) {
-    let reply = say(client, line);
-    assert!(reply.starts_with(start), "{line}: {reply}");
-}
+use tests::process::{Client, Cluster, Server, expect, say, until};
 
 fn login(node: &Server, user: &str) -> Client {
     let mut client = until("it listens", || Client::connect(node.port()).ok());
@@ -252,9 +242,7 @@ fn an_unchanged_aclfile_leaves_the_replicated_users_alone() {
     .expect("written");
     let mut server = Server::start(dir.path(), &["--aclfile", file.to_str().expect("UTF-8")]);
     let restart = |server: &mut Server| {
-        server.kill();
-        server.start_again();
-        server.wait_until_it_answers();
+        server.kill_and_restart();
     };
     expect(&mut login(&server, "app"), "SET key value", "NOPERM");
     expect(&mut server.client(), "ACL SETUSER app +set", "OK");

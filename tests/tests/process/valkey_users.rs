@@ -1,10 +1,6 @@
 //! The ACL files of Valkey 9 load, and their rules hold.
 
-use tests::process::{Client, Cluster, Server, until};
-
-fn say(client: &mut Client, line: &str) -> String {
-    client.text(&line.split(' ').collect::<Vec<_>>())
-}
+use tests::process::{Client, Cluster, Server, say, until};
 
 #[track_caller]
 fn expect(client: &mut Client, line: &str, part: &str) {
@@ -142,9 +138,7 @@ fn rules_that_forbid_commands_of_other_servers_are_kept() {
         (say(&mut cluster.nodes[0].client(), "ACL SETUSER shop -zmove") == "OK").then_some(())
     });
     let node = &mut cluster.nodes[1];
-    node.kill();
-    node.start_again();
-    node.wait_until_it_answers();
+    node.kill_and_restart();
     until("the node has the stored rules", || {
         let users = node.client().lines(&["ACL", "LIST"]).concat();
         users.ends_with(&format!("{RULES} -zmove")).then_some(())

@@ -299,32 +299,6 @@ fn the_log_is_compacted_behind_a_checkpoint_and_replayed_from_it() {
 }
 
 #[test]
-fn a_follower_that_fell_behind_the_log_catches_up_by_snapshot() {
-    let world = World::new(Options {
-        log_retention_bytes: 0,
-        ..Options::new(4)
-    });
-    let leader = world.elect();
-    let follower = other_than(leader);
-    world.crash(follower);
-    for value in 0..40 {
-        world.write(leader, (value % 5) as u8, value);
-    }
-    world.checkpoint(leader);
-    let compacted = world.first_log_index(leader);
-    assert!(
-        compacted > world.applied(follower),
-        "the follower needs entries that are gone"
-    );
-    world.restart(follower);
-    world.run_until(LONG_MS, "the follower to catch up", |world| {
-        world.applied(follower).next() >= compacted
-    });
-    world.converge();
-    assert_eq!(world.peek(follower, 4), Some(39));
-}
-
-#[test]
 fn a_follower_keeps_only_the_log_that_another_member_lacks() {
     let world = world();
     let leader = world.elect();

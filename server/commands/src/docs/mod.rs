@@ -192,7 +192,10 @@ mod tests {
         let names = names.chain(documented().map(|row| row.spec.name));
         let levels: Vec<_> = names.filter_map(level_of).collect();
         let known = |at| levels.iter().filter(|level| level.0 <= at).count();
-        assert_eq!([0, 6].map(known), [308, 381]);
+        assert_eq!(
+            [0, 6, 14, 15, 16, 17].map(known),
+            [308, 381, 437, 455, 484, 495]
+        );
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use base::acl::{ChannelsDefault, CommandDirectory, Users};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use keyspace::dataset::{Dataset, DatasetOptions, Registered, SearchIndex, Txn};
 use parking_lot::RwLock;
 use prost::Message;
@@ -81,10 +81,9 @@ impl Replica {
     }
 
     fn run_bytes(&self, args: &[&[u8]]) -> String {
-        let mut commands = BytesMut::new();
-        framing::push(&mut commands, args);
+        let commands = framing::of([args]);
         self.apply(Request {
-            commands: commands.freeze(),
+            commands,
             region: self.id.get(),
             ..Request::default()
         })

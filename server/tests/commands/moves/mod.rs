@@ -8,7 +8,6 @@ mod catalog;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use bytes::BytesMut;
 use keyspace::types::Kind;
 use node::route::shard_request;
 use ops::sharding::mover::Mover;
@@ -136,12 +135,11 @@ impl Trial {
         };
         let Some(at) = at else { return };
         let (reply, expected) = if call.writes() {
-            let mut commands = BytesMut::new();
-            framing::push(&mut commands, &args);
+            let commands = framing::of([&args]);
             let request = Request {
                 db: db.into(),
                 protocol: 2,
-                commands: commands.freeze(),
+                commands,
                 region: id(at).get(),
                 slots,
                 ..Request::default()

@@ -133,8 +133,7 @@ impl World<'_> {
                 Outcome::Unknown => self.settle(&commands)?,
             }
         }
-        self.cluster.nodes[leader].start_again();
-        self.cluster.nodes[leader].wait_until_it_answers();
+        self.cluster.nodes[leader].restart();
         self.compare_data().map_or(Ok(()), Err)
     }
 

@@ -199,8 +199,7 @@ fn record(options: &Options, places: &Places, log: &Path, generation: u64) -> Ve
     let second = if options.nodes == 1 {
         nodes.kill();
         sent.extend(first.stop());
-        nodes.servers[0].start_again();
-        nodes.servers[0].wait_until_it_answers();
+        nodes.servers[0].restart();
         Tellers::start(stories(1), asked, seed)
     } else {
         // It misses so much that it needs a snapshot.

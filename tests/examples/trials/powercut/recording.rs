@@ -84,8 +84,7 @@ impl Nodes {
         let last = self.servers.len() - 1;
         kill(&mut self.servers[last]);
         meanwhile(self);
-        self.servers[last].start_again();
-        self.servers[last].wait_until_it_answers();
+        self.servers[last].restart();
     }
 }
 

@@ -106,8 +106,7 @@ fn all_replicas_follow_the_limit_of_the_entry() {
     Works("<40|GETEX k0; INCR n;>").run(&mut client);
     assert_eq!(client.text(&["DBSIZE"]), "10");
     late.set_option("--command-max-memory", "1gb");
-    late.start_again();
-    late.wait_until_it_answers();
+    late.restart();
     wait_for_equal_digests(&Vec::from_iter(
         cluster
             .ports()
@@ -124,8 +123,7 @@ fn a_node_that_catches_up_makes_checkpoints_between_small_entries() {
     until_limited(&mut client);
     cluster.nodes[late].kill();
     Works("<300|SETRANGE k% 1000000 x;>").run(&mut client);
-    cluster.nodes[late].start_again();
-    cluster.nodes[late].wait_until_it_answers();
+    cluster.nodes[late].restart();
     capped(&cluster.nodes, || cluster.wait_until_all_have_everything());
 }
 

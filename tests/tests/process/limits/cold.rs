@@ -252,8 +252,7 @@ fn all_replicas_refuse_the_same_collections_in_scripts() {
     let large = &mut cluster.nodes[(leader + 1) % 3];
     large.kill();
     large.set_option("--maxmemory", "1gb");
-    large.start_again();
-    large.wait_until_it_answers();
+    large.restart();
     let mut client = cluster.nodes[leader].client();
     until_limited(&mut client);
     // Each call needs all of its collection, which grows across the limit in small steps.
@@ -305,8 +304,7 @@ fn a_replica_with_little_memory_has_the_same_data() {
     let small = (cluster.leader(None) + 1) % 3;
     cluster.nodes[small].kill();
     cluster.nodes[small].set_option("--maxmemory", "2mb");
-    cluster.nodes[small].start_again();
-    cluster.nodes[small].wait_until_it_answers();
+    cluster.nodes[small].restart();
     let mut client = cluster.nodes[cluster.leader(None)].client();
     until_limited(&mut client);
     let steps = [

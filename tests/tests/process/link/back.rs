@@ -182,8 +182,7 @@ fn an_unanswered_promotion_is_completed_only_if_the_replica_still_has_all_writes
     node.kill();
     redis.claim(0, 0);
     redis.server.state().heard.clear();
-    node.start_again();
-    node.wait_until_it_answers();
+    node.restart();
     let client = &mut node.client();
     becomes(client, "LATENCY DOCTOR", "RAFT.SWITCH BACK was interrupted");
     until("a second attempt", || {

@@ -135,8 +135,7 @@ fn the_copy_continues_through_failovers_on_both_sides() {
         node.kill();
         source[0].write("INCR a");
         source[2].write("INCR b");
-        node.start_again();
-        node.wait_until_it_answers();
+        node.restart();
     }
     // A node that does not answer holds the switch up until its cluster takes it for dead.
     source[1].state().refuses.push("");

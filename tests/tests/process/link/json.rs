@@ -170,9 +170,7 @@ fn without_info_the_file_reports_the_module_also_after_a_restart() {
         &primary,
         "JSON.SET k $ 1; PEXPIREAT k 4102444800000; JSON.SET k $ [true]",
     );
-    node.kill();
-    node.start_again();
-    node.wait_until_it_answers();
+    node.kill_and_restart();
     write_and_wait(&primary, "JSON.CLEAR k $[0]");
     let seen = ["JSON.GET k", "TTL k"].map(|read| say(&mut node.client(), read));
     assert_eq!(seen, ["[false]", "-1"]);

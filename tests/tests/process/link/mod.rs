@@ -13,13 +13,9 @@ mod verify;
 
 use std::sync::Arc;
 
-use tests::process::{Client, Server, until};
+use tests::process::{Client, Server, say, until};
 
 use primary::Primary;
-
-fn say(client: &mut Client, command: &str) -> String {
-    client.text(&command.split(' ').collect::<Vec<_>>())
-}
 
 /// Answers the first reply that has `part`.
 fn becomes(client: &mut Client, command: &str, part: &str) -> String {

@@ -28,9 +28,7 @@ fn another_cluster_at_the_same_address_needs_a_confirmation_even_after_a_failove
     say(copy, &replicaof);
     becomes(copy, "DBSIZE", "3");
 
-    source.kill();
-    source.start_again();
-    source.wait_until_it_answers();
+    source.kill_and_restart();
     becomes(&mut source.client(), "SET a restarted", "OK");
     becomes(copy, "GET a", "restarted");
 
@@ -38,8 +36,7 @@ fn another_cluster_at_the_same_address_needs_a_confirmation_even_after_a_failove
     standby.nodes[leader].kill();
     standby.leader(Some(leader));
     source.lose_disk();
-    source.start_again();
-    source.wait_until_it_answers();
+    source.restart();
     becomes(&mut source.client(), "MSET a new b 1 c 1 d 1", "OK");
     assert_waits(copy, "no longer the cluster with the identity", "3");
     assert_eq!(say(copy, &replicaof), "OK");
@@ -77,8 +74,7 @@ fn a_redis_that_restarts_without_its_data_needs_a_confirmation() {
 
     node.kill();
     restart("3333333333333333333333333333333333333333", &["a"], "third");
-    node.start_again();
-    node.wait_until_it_answers();
+    node.restart();
     let copy = &mut node.client();
     assert_waits(copy, "restarted without its data", "3");
     assert_eq!(say(copy, "REPLICAOF NO ONE"), "OK");

@@ -31,8 +31,7 @@ fn a_failed_write_stops_the_link_through_elections_and_restarts() {
 
     cluster.nodes[leader].kill();
     cluster.leader(Some(leader));
-    cluster.nodes[leader].start_again();
-    cluster.nodes[leader].wait_until_it_answers();
+    cluster.nodes[leader].restart();
     let restarted = &mut cluster.nodes[leader].client();
     assert_eq!(stop_of(restarted), error);
     becomes(restarted, "LATENCY DOCTOR", "is stopped: SET of \"a\"");

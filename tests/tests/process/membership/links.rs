@@ -85,8 +85,7 @@ fn encryption_is_turned_off_and_on_node_by_node_under_load() {
         node.signal(Signal::TERM);
         node.wait();
         node.set_option("--cluster-encryption", value);
-        node.start_again();
-        node.wait_until_it_answers();
+        node.restart();
         values[at] = value;
         let others = |own: usize| (0..3).filter(move |other| *other != own);
         let is_plain = |one: usize, other: usize| [values[one], values[other]] == ["no"; 2];

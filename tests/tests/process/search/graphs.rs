@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use tests::process::{Client, Server, until};
 
-use super::super::backups::{files, stop};
+use super::super::backups::files;
 use super::{create, expect, say};
 
 const COUNT: usize = 1500;
@@ -44,8 +44,7 @@ fn wait_until_linked(client: &mut Client) {
 fn start_again(server: &mut Server) -> String {
     let log = server.dir().with_file_name("log");
     fs::write(&log, "").expect("emptied");
-    server.start_again();
-    server.wait_until_it_answers();
+    server.restart();
     let client = &mut server.client();
     wait_until_linked(client);
     for key in [1234, 2222, 2499] {
@@ -81,7 +80,7 @@ fn a_graph_survives_a_kill_and_is_deleted_with_its_index() {
             ("FT.ALTER i SCHEMA ADD n TAG", "OK"),
         ],
     );
-    stop(&mut server);
+    server.stop();
     assert!(start_again(&mut server).contains("loaded its saved graph"));
 
     let foreign = server.dir().join("graphs/notes.txt");
@@ -95,15 +94,15 @@ fn a_graph_survives_a_kill_and_is_deleted_with_its_index() {
 fn a_damaged_or_deleted_file_is_replaced() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut server = start(dir.path());
-    stop(&mut server);
+    server.stop();
     let path = file(&server).expect("a file");
     let mut bytes = fs::read(&path).expect("read");
     bytes[100] ^= 1;
     fs::write(&path, bytes).expect("written");
     assert!(start_again(&mut server).contains("it is damaged"));
-    stop(&mut server);
+    server.stop();
     assert!(start_again(&mut server).contains("loaded its saved graph"));
     fs::remove_file(&path).expect("removed");
-    stop(&mut server);
+    server.stop();
     assert!(path.exists());
 }

@@ -62,8 +62,7 @@ fn start(keys: usize, options: &[&str]) -> (TempDir, Server, Client) {
 
 /// Starts a node that has ended.
 fn restart(server: &mut Server) -> Client {
-    server.start_again();
-    server.wait_until_it_answers();
+    server.restart();
     server.client()
 }
 
@@ -129,9 +128,7 @@ fn a_cursor_keeps_its_rows_and_ends_with_its_node() {
         ],
     );
     assert!(say(&mut client, &format!("FT.CURSOR READ i {first}")).contains("Cursor not found"));
-    server.kill();
-    server.start_again();
-    server.wait_until_it_answers();
+    server.kill_and_restart();
     assert!(
         say(&mut server.client(), &format!("FT.CURSOR READ i {second}"))
             .contains("Cursor not found")

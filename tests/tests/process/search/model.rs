@@ -151,9 +151,7 @@ fn one_node_finds_its_keys_in_memory_and_on_disk_through_flushes_and_a_restart()
     );
     let mut model = Model::new(&mut server.client());
     model.run(200, &server, &server);
-    server.kill();
-    server.start_again();
-    server.wait_until_it_answers();
+    server.kill_and_restart();
     let client = &mut server.client();
     model.check(client);
     expect(

@@ -11,9 +11,7 @@ fn a_node_is_ready_when_its_indexes_are() {
     let port = free_port();
     let (_dir, mut server, _) = start(20_000, &["--metrics-port", &port.to_string()]);
     // The index is only in the log, so the node does not know of it when it begins to answer probes.
-    server.kill();
-    server.start_again();
-    server.wait_until_it_answers();
+    server.kill_and_restart();
     until("the node is ready", || ask(port, "/readyz").0.then_some(()));
     let client = &mut server.client();
     assert_eq!(

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tests::process::{Cluster, Server};
 
-use super::{PATIENT, lead, ok, restart, say, shows, stop, value};
+use super::{PATIENT, lead, ok, restart, say, shows, value};
 
 fn backs_up(server: &Server) {
     shows(server, "INFO persistence", "backup_status:ok");
@@ -23,7 +23,7 @@ fn settings_travel_in_backups_and_their_log() {
     ok(&old, "RAFT.CLUSTER SET maxmemory 100mb");
     assert!(!say(&old, "RAFT.BACKUP").starts_with("ERR"));
     ok(&old, "RAFT.CLUSTER SET script-max-work-ms 77");
-    stop(&mut old);
+    old.stop();
     let new = restored(&dir.path().join("new"), &url, &["--maxmemory", "1gb"]);
     assert_eq!(value(&new, "maxmemory"), "104857600");
     assert_eq!(value(&new, "script-max-work-ms"), "77");
@@ -73,7 +73,7 @@ fn a_node_without_the_key_file_starts_and_writes_no_backup() {
     let command = format!("RAFT.CLUSTER SET backup-url {url_path} backup-key-file {key_path}");
     ok(&server, &command);
     backs_up(&server);
-    stop(&mut server);
+    server.stop();
     std::fs::remove_file(&key).expect("removed");
     std::fs::remove_dir_all(&url).expect("removed");
     restart(&mut server, &[]);

@@ -13,7 +13,7 @@ use tests::process::bucket::Reply;
 use tests::process::{Client, Cluster, Server, program, until};
 
 use super::{say, shard, until_all_say};
-use crate::backups::{files, stop, wait_for};
+use crate::backups::{files, wait_for};
 use crate::s3::{self, Site};
 
 const LINKS: usize = 32;
@@ -181,8 +181,7 @@ fn restores_are_causally_consistent_through_sharding_moves_and_a_failover() {
         .unwrap_or((stays + 1) % 3);
     old.nodes[goes].kill();
     note(&old.nodes[stays]);
-    old.nodes[goes].start_again();
-    old.nodes[goes].wait_until_it_answers();
+    old.nodes[goes].restart();
     shard(&old.nodes, "OFF");
     note(&old.nodes[stays]);
     let acknowledged_ms = chain.end();
@@ -289,7 +288,7 @@ fn a_backup_of_one_sharded_node_restores_to_three_nodes_and_exports_to_one_file(
         "OK"
     );
     assert_eq!(say(&mut client, "DEBUG POPULATE 400"), "OK");
-    stop(&mut old[0]);
+    old[0].stop();
     let has_all = |server: &Server| {
         let mut client = server.client();
         until("all keys", || {
@@ -418,8 +417,7 @@ fn an_encrypted_bucket_gets_all_regions_after_an_outage() {
     say(&mut client, "RAFT.SNAPSHOT");
     old[0].kill();
     site.bucket.set_rule(|_| Reply::Serve);
-    old[0].start_again();
-    old[0].wait_until_it_answers();
+    old[0].restart();
     until_saved(&old[0]);
     old[0].kill();
     assert_eq!(

@@ -182,8 +182,7 @@ fn subscribers_miss_nothing_when_a_leader_dies_and_hear_nothing_old_on_its_node(
     );
     other.kill();
     publish();
-    other.start_again();
-    other.wait_until_it_answers();
+    other.restart();
     // Without a leader's word a subscriber may be disconnected.
     until("leaders", || {
         (say(&mut other.client(), "DBSIZE") == "2").then_some(())

@@ -208,8 +208,7 @@ fn a_scan_across_a_restart_finds_every_key() {
             .any(|at| cluster.nodes[at].client().text(&["EXISTS", "c"]) == "0")
             .then_some(())
     });
-    cluster.nodes[last].start_again();
-    cluster.nodes[last].wait_until_it_answers();
+    cluster.nodes[last].restart();
     assert_ne!(master(&cluster, "c"), last);
 
     // One client begins at this node only now, and the other goes on with its cursor.

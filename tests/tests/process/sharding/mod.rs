@@ -14,12 +14,7 @@ mod placement;
 mod stalls;
 mod transactions;
 
-use tests::process::{Client, Server, until};
-
-/// Sends a command whose arguments have no spaces.
-fn say(client: &mut Client, line: &str) -> String {
-    client.text(&line.split(' ').collect::<Vec<_>>())
-}
+use tests::process::{Client, Server, say, until};
 
 /// Sends `RAFT.SHARD order` to the first node, and waits until all say that it is carried out.
 fn shard(nodes: &[Server], order: &str) {

@@ -44,9 +44,7 @@ fn writers_notice_nothing_and_a_killed_node_loses_nothing() {
             "OK"
         );
         for node in &mut cluster.nodes {
-            node.kill();
-            node.start_again();
-            node.wait_until_it_answers();
+            node.kill_and_restart();
             verdict.check(&mut node.client());
         }
         until_all_say(&cluster.nodes, state);

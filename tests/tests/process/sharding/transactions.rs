@@ -345,8 +345,7 @@ fn jobs_are_whole_after_each_node_is_killed_and_in_every_restore() {
         for at in 0..3 {
             cluster.nodes[at].kill();
             moments.push(until_saved(&cluster.nodes[(at + 1) % 3]));
-            cluster.nodes[at].start_again();
-            cluster.nodes[at].wait_until_it_answers();
+            cluster.nodes[at].restart();
         }
         back_up(&cluster.nodes[0]);
         moments.push(until_saved(&cluster.nodes[0]));

@@ -1,10 +1,6 @@
 //! Access that an operator takes away stays away: through the files, through CONFIG SET, and on a node that has missed the change.
 
-use tests::process::{CLUSTER_SECRET, Client, Cluster, Server, until};
-
-fn say(client: &mut Client, line: &str) -> String {
-    client.text(&line.split(' ').collect::<Vec<_>>())
-}
+use tests::process::{CLUSTER_SECRET, Client, Cluster, Server, say, until};
 
 fn connect(node: &Server) -> Client {
     until("it listens", || Client::connect(node.port()).ok())

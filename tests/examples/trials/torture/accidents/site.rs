@@ -139,8 +139,7 @@ impl Site {
     }
 
     pub(super) fn stop(&mut self, place: usize) {
-        self.nodes[place].signal(Signal::TERM);
-        assert!(self.nodes[place].wait().success());
+        self.nodes[place].stop();
     }
 
     pub(super) fn stop_all(&mut self) {

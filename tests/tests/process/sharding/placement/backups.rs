@@ -81,9 +81,7 @@ fn each_initial_member_restores_only_its_share() {
     assert_eq!(Vec::from_iter(new.nodes.iter().map(folders)), [3, 3, 2]);
     let mut client = new.nodes[2].client();
     assert_eq!(say(&mut client, "DBSIZE"), "1000");
-    new.nodes[0].kill();
-    new.nodes[0].start_again();
-    new.nodes[0].wait_until_it_answers();
+    new.nodes[0].kill_and_restart();
     assert_eq!(say(&mut client, "RAFT.SHARD RESUME"), "OK");
     until_all_say(&new.nodes, "balanced");
     assert_eq!(client.lines(&["KEYS", "key:*"]).len(), 1000);

@@ -142,8 +142,7 @@ fn readiness_paces_a_restart_of_all_nodes() {
     let load = Load::start(2, &ports(&cluster, &[1, 2, 3, 4, 5]), 6);
     for id in 1..=5 {
         let (node, port) = (cluster.node(id), free_port());
-        node.signal(Signal::TERM);
-        assert!(node.wait().success());
+        node.stop();
         load.wait_for(500);
         node.add_options(&["--metrics-port", &port.to_string()]);
         cluster.restart(id);
