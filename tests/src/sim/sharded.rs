@@ -152,12 +152,14 @@ impl World {
         self.complete(async |store| store.swap(watched).await)
     }
 
-    /// Every replica of a Region begins a checkpoint.
-    pub fn begin_checkpoint(&self, region: u64) {
-        self.scene
-            .running()
-            .iter()
-            .for_each(|store| store.checkpoint(RegionId(region)));
+    /// Every replica of a Region writes a checkpoint. No time passes, so no log is synced for it.
+    pub fn checkpoint_region(&self, region: u64) {
+        for store in self.scene.running() {
+            let worker = store.inspect(RegionId(region), |it| it.worker.clone());
+            if let Some(Err(error)) = worker.map(|it| it.checkpoint_at_once()) {
+                store.power_fails(&error);
+            }
+        }
     }
 
     /// Repairs all faults and stops the clients. Waits until no work is left, and checks slots and replicas.

@@ -49,7 +49,7 @@ fn crash_leader(world: &World, region: u64) {
 
 /// The participants keep all that they have executed.
 fn black_out(world: &World, region: u64) {
-    world.begin_checkpoint(region);
+    world.checkpoint_region(region);
     world.black_out();
     world.restart_all();
 }
@@ -183,7 +183,7 @@ fn steps_that_are_not_synced_are_noticed() {
                 Durability::Buffered,
                 Sabotage::LeaveShardCommandsUnsynced,
             ),
-            step_of(seed),
+            CommitStep::Release,
             black_out,
         );
     });

@@ -116,9 +116,34 @@ fn acknowledgements_before_the_fsync_are_noticed() {
     assert_swarm_notices(Sabotage::AcknowledgeBeforeFsync, COMMITTED_TWICE);
 }
 
+/// A write needs a follower whose disk hangs. Then that follower and the leader crash, and the other two nodes go on.
+fn crash_during_a_late_write(sabotage: Sabotage) {
+    let world = World::new(Options {
+        sabotage,
+        longest_write_ms: 20,
+        ..Options::new(1)
+    });
+    let leader = world.elect();
+    let (slow, absent) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    world.write(leader, 1, 1);
+    world.run_ms(100);
+    world.isolate(absent);
+    world.hang_disk(slow, 300);
+    world.invoke(leader, 1, Client::Write(2));
+    world.run_ms(100);
+    world.crash(slow);
+    world.crash(leader);
+    world.restart(slow);
+    world.heal();
+    world.run_ms(LONG_MS);
+    world.write(world.elect(), 1, 3);
+    world.converge();
+}
+
 #[test]
 fn acknowledgements_before_the_end_of_a_late_write_are_noticed() {
-    assert_swarm_notices(Sabotage::AcknowledgeBeforeWrite, COMMITTED_TWICE);
+    let sabotage = Sabotage::AcknowledgeBeforeWrite;
+    assert_noticed(crash_during_a_late_write, sabotage, COMMITTED_TWICE);
 }
 
 #[test]
@@ -141,16 +166,19 @@ fn reads_without_read_index_are_noticed() {
     assert_swarm_notices(Sabotage::SkipReadIndex, NOT_LINEARIZABLE);
 }
 
-/// A leader and one follower of five are frozen, and miss an election and a write. Then that follower reads.
+/// A leader and one follower of five are frozen with their clocks, and miss an election and a write. Then that follower reads.
 fn read_in_a_deposed_minority(sabotage: Sabotage) {
     let world = World::new(Options {
         stores: 5,
         sabotage,
+        pauses_stop_clocks: true,
+        read_leases: false,
         ..Options::new(1)
     });
     let old = world.elect();
     let minority = [old, old % 5 + 1];
     world.write(old, 1, 1);
+    world.run_ms(100);
     for frozen in minority {
         world.pause(frozen, 1_600);
         for other in (1..=5).filter(|other| !minority.contains(other)) {

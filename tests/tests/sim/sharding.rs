@@ -86,7 +86,7 @@ fn the_leader_of_the_target_loses_its_unsynced_log_at_every_step() {
 fn all_stores_lose_their_unsynced_logs_at_every_step() {
     strike_every_step(Durability::Buffered, |world, source, target| {
         // So one end keeps all that it has executed.
-        world.begin_checkpoint(source.max(target));
+        world.checkpoint_region(source.max(target));
         world.black_out();
     });
 }
@@ -252,7 +252,7 @@ fn shard_commands_that_are_not_synced_are_noticed() {
         world.run_ms(1_000);
         world.pin(MOST_SLOTS, 2);
         world.run_until_executed(MoveStep::Finish);
-        world.begin_checkpoint(2);
+        world.checkpoint_region(2);
         world.black_out();
         world.finish();
     };

@@ -36,10 +36,18 @@ pub(super) fn swap_behind(options: Options, between: impl FnOnce(&World, u64, u6
         seen: Some(1),
         new: 3,
     };
-    let (_, outcome) = ask(&world, follower, swap);
+    let exec = world.ask(follower, REGISTER, swap);
+    // The log decides now, but the follower answers null only once it has seen the change itself.
+    world.run_ms(50);
     world.converge();
+    world.run_until(LONG_MS, "an answer", |world| !world.is_waiting(exec));
+    let outcome = world.outcome(exec);
+    assert_eq!(
+        outcome,
+        Some(Outcome::Changed),
+        "EXEC has missed the change"
+    );
     world.assert_linearizable();
-    assert_eq!(outcome, Outcome::Changed, "EXEC has missed the change");
     assert_eq!(world.peek(follower, REGISTER), Some(2));
 }
 
