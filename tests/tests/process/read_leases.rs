@@ -10,6 +10,35 @@ fn send(client: &mut Client, command: &str) {
         .expect("sent");
 }
 
+/// Each way to use the key `key` that may run before the users are confirmed.
+const UNCONFIRMED: [&str; 9] = [
+    "WATCH key",
+    "MULTI\r\nINCR allowed\r\nSET key new\r\nEXEC",
+    "SET key new",
+    "GET key",
+    "SET key new XX GET",
+    "EVAL \"return redis.call('GETSET', KEYS[1], 'new')\" 1 key",
+    "EVAL \"return redis.call('GET', KEYS[1])\" 1 key",
+    "MULTI\r\nGETSET key new\r\nEXEC",
+    "MULTI\r\nGET key\r\nEXEC",
+];
+
+/// A connection of the user `app` for each of [`UNCONFIRMED`].
+fn clients_of_app(node: &Server) -> [(Client, &'static str); UNCONFIRMED.len()] {
+    UNCONFIRMED.map(|commands| {
+        let mut client = node.client();
+        assert_eq!(client.text(&["AUTH", "app", "pw"]), "OK");
+        assert_eq!(client.text(&["SET", "key", "old"]), "OK");
+        (client, commands)
+    })
+}
+
+/// The replies to commands that were sent, one for each line.
+fn replies_to(client: &mut Client, commands: &str) -> String {
+    let replies = commands.lines().map(|_| client.reply().expect("a reply"));
+    format!("{:?}", Vec::from_iter(replies))
+}
+
 /// A lease would let the leader answer each of these commands for a moment after its followers have stopped.
 #[test]
 fn a_leader_answers_nothing_that_no_majority_confirms() {
@@ -21,9 +50,11 @@ fn a_leader_answers_nothing_that_no_majority_confirms() {
         (&["PING"][..], "GET key"),
         (&["PING"], "SET key new NX"),
         (
-            &["PING"],
+            // Otherwise EVAL would need an entry, to store the script.
+            &["SCRIPT", "LOAD", "return redis.call('GET', KEYS[1])"],
             "EVAL \"return redis.call('GET', KEYS[1])\" 1 key",
         ),
+        (&["PING"], "MULTI\r\nGET key\r\nEXEC"),
         (&["READONLY"], "GET key"),
         (&["CLIENT", "STALENESS", "60000"], "SET key new NX"),
     ];
@@ -40,7 +71,7 @@ fn a_leader_answers_nothing_that_no_majority_confirms() {
         .iter_mut()
         .for_each(|(client, command)| send(client, command));
     for (mut client, command) in clients {
-        let reply = format!("{:?}", client.reply().expect("a reply"));
+        let reply = replies_to(&mut client, command);
         assert!(reply.contains("DOWN"), "{command}: {reply}");
     }
 }
@@ -68,44 +99,83 @@ fn a_follower_runs_no_command_with_outdated_users() {
     let (leader, follower) = (&cluster.nodes[at], &cluster.nodes[(at + 1) % 3]);
     shows(leader, "SET key old", "OK");
     for _ in 0..3 {
-        shows(leader, "ACL SETUSER app on >pw ~key +@all", "OK");
-        let mut clients = ["SET key new", "GET key"].map(|command| {
-            let mut client = follower.client();
-            assert_eq!(client.text(&["AUTH", "app", "pw"]), "OK");
-            assert_eq!(client.text(&["SET", "key", "old"]), "OK");
-            (client, command)
-        });
+        shows(leader, "ACL SETUSER app on >pw ~key ~allowed +@all", "OK");
+        let mut clients = clients_of_app(follower);
         follower.pause();
-        shows(leader, "ACL SETUSER app resetkeys", "OK");
+        shows(leader, "ACL SETUSER app resetkeys ~allowed", "OK");
         clients
             .iter_mut()
             .for_each(|(client, command)| send(client, command));
         follower.go_on();
         for (mut client, command) in clients {
-            let reply = format!("{:?}", client.reply().expect("a reply"));
-            assert!(reply.contains("NOPERM"), "{command}: {reply}");
+            let reply = replies_to(&mut client, command);
+            let is_refused = reply.contains("NOPERM") || reply.contains("EXECABORT");
+            assert!(is_refused && !reply.contains("old"), "{command}: {reply}");
         }
+        assert_eq!(say(leader, "EXISTS allowed"), "0");
         shows(leader, "GET key", "old");
     }
 }
 
-/// The leader is frozen while its successor takes a key from the user. It wakes up to a write, and does not know that it was deposed.
+/// The leader is frozen while its successor takes a key from the user. It wakes up to commands, and does not know that it was deposed.
 #[test]
-fn a_deposed_leader_runs_no_write_with_outdated_users() {
+fn a_deposed_leader_runs_no_command_with_outdated_users() {
     let cluster = Cluster::start(&PATIENT);
     let at = cluster.leader(None);
     let old = &cluster.nodes[at];
-    shows(old, "ACL SETUSER app on >pw ~key +@all", "OK");
-    let mut client = old.client();
-    assert_eq!(client.text(&["AUTH", "app", "pw"]), "OK");
-    assert_eq!(client.text(&["SET", "key", "old"]), "OK");
+    shows(old, "ACL SETUSER app on >pw ~key ~allowed +@all", "OK");
+    let mut clients = clients_of_app(old);
     old.pause();
     let new = &cluster.nodes[cluster.leader(Some(at))];
-    shows(new, "ACL SETUSER app resetkeys", "OK");
-    send(&mut client, "SET key new");
+    shows(new, "ACL SETUSER app resetkeys ~allowed", "OK");
+    clients
+        .iter_mut()
+        .for_each(|(client, command)| send(client, command));
     old.go_on();
-    assert!(client.reply().expect("a reply").is_error());
+    for (mut client, command) in clients {
+        let reply = replies_to(&mut client, command);
+        assert!(
+            reply.contains("Error") && !reply.contains("old"),
+            "{command}: {reply}"
+        );
+    }
     shows(new, "GET key", "old");
+}
+
+/// So each of them takes only the round trip of its entry.
+#[test]
+fn writes_enter_the_log_before_any_follower_has_answered() {
+    // The leader must stay settled while its followers are frozen.
+    let cluster = Cluster::start(&[
+        "--election-timeout-ms",
+        "8000",
+        "--election-timeout-min-ms",
+        "4000",
+    ]);
+    let at = cluster.leader(None);
+    let (mut client, mut observer) = (cluster.nodes[at].client(), cluster.nodes[at].client());
+    let followers = [1, 2].map(|nth| &cluster.nodes[(at + nth) % 3]);
+    for commands in [
+        "SADD written member",
+        "EVAL \"return redis.call('INCR', KEYS[1])\" 1 counter",
+        "MULTI\r\nINCR counter\r\nPUBLISH news text\r\nEXEC",
+        "INCR counter\r\nMULTI\r\nINCR counter\r\nEXEC",
+    ] {
+        assert_eq!(client.text(&["SET", "settled", "yes"]), "OK");
+        let before = observer.info("raft", "raft_last_index");
+        followers.iter().for_each(|it| it.pause());
+        send(&mut client, commands);
+        until(commands, || {
+            (observer.info("raft", "raft_last_index") != before).then_some(())
+        });
+        followers.iter().for_each(|it| it.go_on());
+        let replies = replies_to(&mut client, commands);
+        assert!(
+            !replies.contains("Error") && !replies.contains("Null"),
+            "{commands}: {replies}"
+        );
+    }
+    assert_eq!(client.text(&["GET", "counter"]), "4");
 }
 
 fn reads_follow_writes(cluster: &Cluster) {

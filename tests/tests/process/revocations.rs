@@ -51,6 +51,12 @@ const KINDS: &[Kind] = &[
     kind(&["MONITOR"], State::Listens, false),
     kind(&["PSYNC ? -1"], State::Listens, false),
     kind(&["SUBSCRIBE +switch-master"], State::ListensToSentinel, true),
+    kind(&["WATCH USER:other", "MULTI", "GETSET USER:classified classified"], State::Continues("EXEC"), true),
+    kind(&["MULTI", "GET USER:classified"], State::Continues("EXEC"), true),
+    kind(&[], State::Continues("INCR USER:count\r\nMULTI\r\nGETSET USER:classified classified\r\nEXEC"), true),
+    kind(&[], State::Continues("EVAL return(redis.call([[get]],KEYS[1])) 1 USER:classified"), true),
+    kind(&[], State::Continues("EVAL return(redis.call([[getset]],KEYS[1],[[classified]])) 1 USER:classified"), true),
+    // Its user `kept` overwrites the secret, so the other readers of that key come first.
     kind(&["MULTI", "GETSET USER:classified changed"], State::Continues("EXEC"), true),
     kind(
         &["FT.AGGREGATE rows * LOAD 1 @word SORTBY 2 @word ASC APPLY lower(@word) AS lower WITHCURSOR COUNT 1"],
@@ -80,7 +86,7 @@ const REVOCATIONS: &[(&str, &[&str])] = &[
     (
         "commands",
         &[
-            "ACL SETUSER USER -blpop -xread -xreadgroup -subscribe -psubscribe -ssubscribe -client|tracking -monitor -psync -sync -getset -ft.cursor",
+            "ACL SETUSER USER -blpop -xread -xreadgroup -subscribe -psubscribe -ssubscribe -client|tracking -monitor -psync -sync -get -getset -eval -ft.cursor",
         ],
     ),
     (

@@ -9,6 +9,8 @@ use crate::acl::Denial;
 pub struct MultiQueue {
     /// One of them was refused: EXEC will refuse the others.
     pub is_broken: bool,
+    /// A command was allowed by users that may not have been the newest.
+    pub is_unconfirmed: bool,
     /// The database that the last SELECT among them chooses.
     pub selected: Option<DbIndex>,
     arguments: Vec<u8>,

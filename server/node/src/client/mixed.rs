@@ -14,7 +14,7 @@ use super::plan;
 use super::publish::{self, MessageRow};
 use super::runner::PipelineRunner;
 use crate::region::batch::response_of;
-use crate::region::failure::{self, Failure};
+use crate::region::failure;
 use crate::route::replies;
 use crate::services::registry::Verb;
 use crate::services::{pubsub, request_memory, users};
@@ -128,13 +128,14 @@ impl<'c> PipelineRunner<'c> {
         if !self.begin_write(from..parts.end()) {
             return Some(from);
         }
-        let ran = shared.regions.run(&batch, self.session.reads()).await;
+        let Some(ran) = self.submit(&mut batch).await else {
+            return Some(from);
+        };
         self.session.client.note_writing(false);
         drop(permit);
         let response = match ran {
             Ok(response) => response,
-            // Perhaps because of only one part.
-            Err(Failure::Refused(_)) => return None,
+            Err(failure) if failure.may_be_for_one_part() => return None,
             Err(failure) => response_of(failure::replies(&failure, parts.starts.len())),
         };
         self.session.window.learn(in_window, response.replies.len());
@@ -154,7 +155,7 @@ impl<'c> PipelineRunner<'c> {
         if at == self.pipeline.len()
             || is_alone
             || shared.regions.any(|it| it.lack() != Lack::Nothing)
-            || !users::are_current(shared, &self.arrival)
+            || (self.unconfirmed.is_none() && !users::are_current(shared, &self.arrival))
         {
             return;
         }

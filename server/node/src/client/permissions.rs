@@ -124,6 +124,10 @@ impl PipelineRunner<'_> {
                 }
                 denial
             });
+            // The change may be older than the queueing, which would have failed then.
+            if queue.is_unconfirmed && queue.iter().any(|it| it.denial.is_some()) {
+                return Err(CommandError::EXEC_ABORTED);
+            }
         }
         Ok(())
     }

@@ -186,7 +186,7 @@ impl<'c> PipelineRunner<'c> {
     }
 
     #[inline]
-    fn reader(&self, region: &Region) -> CommandReader<'static> {
+    pub(super) fn reader(&self, region: &Region) -> CommandReader<'static> {
         let (db, no_touch) = (self.session.db, self.session.no_touch());
         let mut reader = CommandReader::new(region, db, no_touch, OnDisk::REFUSED);
         reader.imports = self.session.imports();

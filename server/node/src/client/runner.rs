@@ -29,7 +29,7 @@ use super::{browser, upload};
 use crate::region::Region;
 use crate::region::batch::{CommandBatch, response_of};
 use crate::region::failure::{self, Failure};
-use crate::route::{Target, replies};
+use crate::route::{RouteResult, Target, replies};
 use crate::services::feeds::{self, FeedListener};
 use crate::services::pubsub::Subscribing;
 use crate::services::registry::RegistryEntry;
@@ -55,6 +55,8 @@ pub struct PipelineRunner<'c> {
     pub(crate) has_written: Cell<bool>,
     /// All its requests had arrived by then.
     pub(crate) arrival: users::Arrival,
+    /// The version of the users that has allowed the present request, if that [may not be the newest](super::unconfirmed).
+    pub(super) unconfirmed: Option<u64>,
     /// The replies so far are to be sent now, because the next command may take long.
     pub(super) must_flush: bool,
     /// The next command may wait for ever. It has passed all checks, and is left for [`Self::run_waiting`].
@@ -83,6 +85,7 @@ impl<'c> PipelineRunner<'c> {
             stream,
             has_written: false.into(),
             arrival: users::Arrival::default(),
+            unconfirmed: None,
             must_flush: false,
             must_wait: false,
             subscribing: None,
@@ -96,44 +99,49 @@ impl<'c> PipelineRunner<'c> {
         let (mut chosen, mut subscribed) = (None, None);
         // Whether the leader has confirmed the users for the present command, or why it has not.
         let (mut is_confirmed, mut no_leader) = (false, None);
+        // The last request that was tried with unconfirmed users.
+        let mut tried = None;
         let (shared, from) = (self.shared, at);
         self.batch_stats.restart();
         while at < self.pipeline.len() && self.may_go_on() {
             let mut are_current =
                 std::mem::take(&mut is_confirmed) || users::are_current(shared, &self.arrival);
-            if !are_current && !self.is_stale_read_with_recent_users(at) {
-                if no_leader.is_none()
-                    && !shared.store.read_leases.are_on()
-                    && let Some(next) = Box::pin(self.run_unconfirmed(at)).await
-                {
-                    at = next;
+            let must_confirm = !are_current && !self.is_stale_read_with_recent_users(at);
+            self.unconfirmed = None;
+            let next = if must_confirm
+                && no_leader.is_none()
+                && tried.replace(at) != Some(at)
+                && let Some(next) = self.pass_unconfirmed(at)
+            {
+                next
+            } else {
+                if must_confirm {
+                    are_current = Box::pin(users::try_confirm(shared)).await;
+                }
+                users::follow(shared, self.session, are_current);
+                if self.session.closing {
+                    break;
+                }
+                if !are_current && self.has_held_messages() {
+                    // Any command may send them, so it waits as they do.
+                    Box::pin(users::until_current(shared)).await;
+                    is_confirmed = true;
                     continue;
                 }
-                are_current = users::are_current(shared, &self.arrival)
-                    || Box::pin(users::try_confirm(shared)).await;
-            }
-            users::follow(shared, self.session, are_current);
-            if self.session.closing {
-                break;
-            }
-            if !are_current && self.has_held_messages() {
-                // Any command may send them, so it waits as they do.
-                Box::pin(users::until_current(shared)).await;
-                is_confirmed = true;
-                continue;
-            }
-            self.settle_choice(&mut chosen, at);
-            self.take_messages();
-            let mut next = gate(shared, self.session, self.pipeline.args(at));
-            if (!are_current && self.needs_current_users(&next)) || self.awaits_floor(&next) {
-                let Some(error) = &no_leader else {
-                    no_leader = Box::pin(until_available(shared)).await.err();
-                    is_confirmed = no_leader.is_none();
-                    continue;
-                };
-                let error = CommandError::reply(CommandError::to_string(error));
-                next = Dispatch::Refused(error, self.pipeline.args(at));
-            }
+                self.settle_choice(&mut chosen, at);
+                self.take_messages();
+                let mut next = gate(shared, self.session, self.pipeline.args(at));
+                if (!are_current && self.needs_current_users(&next)) || self.awaits_floor(&next) {
+                    let Some(error) = &no_leader else {
+                        no_leader = Box::pin(until_available(shared)).await.err();
+                        is_confirmed = no_leader.is_none();
+                        continue;
+                    };
+                    let error = CommandError::reply(CommandError::to_string(error));
+                    next = Dispatch::Refused(error, self.pipeline.args(at));
+                }
+                next
+            };
             if self.session.tracks.has_chosen
                 && !next.is_about_client()
                 && !matches!(next, Dispatch::Paused(..))
@@ -143,7 +151,10 @@ impl<'c> PipelineRunner<'c> {
             let is_in_multi = !matches!(self.session.multi, Multi::No);
             at = match next {
                 Dispatch::Data(first) if !is_in_multi && first.timeout_ms().is_none() => {
-                    match first.must_write() || self.skips_probe(&first, at) {
+                    match first.must_write()
+                        || self.unconfirmed.is_some()
+                        || self.skips_probe(&first, at)
+                    {
                         true => self.run_batch(at, std::slice::from_ref(&first)).await,
                         false => self.run_reads(from, at, first).await,
                     }
@@ -341,23 +352,33 @@ impl<'c> PipelineRunner<'c> {
             return from;
         }
         // A script is shown before its commands. Others are shown once it is known that they have run.
-        if batch.properties.runs_script {
+        let is_shown = batch.properties.runs_script && self.unconfirmed.is_none();
+        if is_shown {
             self.show_requests(from..next);
         }
         let ran = match self.read_script(&batch).await {
-            Some(replies) => Ok(response_of(replies)),
-            None => shared.regions.run(&batch, self.session.reads()).await,
+            Some(replies) => Some(Ok(response_of(replies))),
+            None => self.submit(&mut batch).await,
         };
+        let Some(ran) = ran else { return from };
         if let Ok(response) = &ran
             && !batch.reads_only()
         {
             self.session.window.learn(in_window, response.replies.len());
         }
         let next = self.finish_batch(ran, &ids, batch.reads_only(), from);
-        if !batch.properties.runs_script {
+        if !is_shown {
             self.show_requests(from..next);
         }
         next
+    }
+
+    /// Runs a batch wherever it must run. `None` as for [`Self::run_for_users`].
+    #[inline]
+    pub(super) async fn submit(&mut self, batch: &mut CommandBatch) -> Option<RouteResult> {
+        let (regions, reads) = (&self.shared.regions, self.session.reads());
+        self.run_for_users(batch, async |batch| regions.run(batch, reads).await)
+            .await
     }
 
     /// Runs the command at `at` by itself, with its large argument `value` sent in parts. Returns the next position.

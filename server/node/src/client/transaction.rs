@@ -8,6 +8,7 @@ use base::stats::{BatchKind, BatchTime};
 use bytes::Bytes;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::Flags;
+use futures_util::future::join;
 use resp::Writer;
 
 use super::builder::{self, BatchBuilder};
@@ -15,10 +16,11 @@ use super::dispatch::Dispatch;
 use super::mixed::Parts;
 use super::plan;
 use super::runner::PipelineRunner;
+use crate::region::batch::CommandBatch;
 use crate::region::failure::{self, Failure};
 use crate::route::{replies, watch};
 use crate::services::registry::{CommandHandler, RegistryEntry, Verb};
-use crate::services::request_memory;
+use crate::services::{request_memory, users};
 
 /// The outcome of a transaction's data commands.
 enum ExecResult {
@@ -27,6 +29,8 @@ enum ExecResult {
     /// A watched key has changed.
     Off,
     Failed(Failure),
+    /// Nothing has run, because the users must be confirmed first.
+    Unconfirmed,
     /// The transaction is too large, or memory or disk is full.
     Refused(CommandError),
 }
@@ -51,7 +55,7 @@ impl PipelineRunner<'_> {
             // Boxed, so that the future of every connection stays small.
             Verb::Exec => Box::pin(self.exec(&mut next)).await,
             Verb::Discard => self.discard(),
-            Verb::Watch => Box::pin(self.watch(&args[1..])).await,
+            Verb::Watch => Box::pin(self.watch(&args[1..], &mut next)).await,
             Verb::Unwatch => {
                 self.session.watch = None;
                 self.ok()
@@ -59,6 +63,9 @@ impl PipelineRunner<'_> {
         };
         let client = &self.session.client;
         client.note_writing(false);
+        if next == at {
+            return at;
+        }
         client.note_watch(self.session.watch.as_ref());
         self.show(entry, args);
         // The parts that shared its request.
@@ -101,6 +108,7 @@ impl PipelineRunner<'_> {
         }
         if let Multi::Queueing(queue) = &mut self.session.multi {
             queue.push(entry.id, first, &args);
+            queue.is_unconfirmed |= self.unconfirmed.is_some();
             queue.selected = plan::selects(self.shared, entry, &args).or(queue.selected);
             self.session.client.note_queue(Some(queue));
             let limit = self
@@ -170,17 +178,26 @@ impl PipelineRunner<'_> {
         self.ok()
     }
 
-    async fn watch(&mut self, keys: &[&[u8]]) -> CommandResult {
+    /// `next` is set back to the position of WATCH if nothing has run.
+    async fn watch(&mut self, keys: &[&[u8]], next: &mut usize) -> CommandResult {
         if !matches!(self.session.multi, Multi::No) {
             let text = "ERR WATCH inside MULTI is not allowed";
             return Err(CommandError::reply(text));
         }
-        let (regions, db) = (&self.shared.regions, self.session.db);
-        watch::begin(regions, db, &mut self.session.watch, keys).await?;
+        let (shared, db, unconfirmed) = (self.shared, self.session.db, self.unconfirmed);
+        let begin = watch::begin(&shared.regions, db, &mut self.session.watch, keys);
+        let confirm = async { unconfirmed.is_some() && users::try_confirm(shared).await };
+        let (is_confirmed, begun) = join(confirm, begin).await;
+        begun?;
+        if unconfirmed.is_some_and(|version| !(is_confirmed && self.accept(version))) {
+            (self.session.watch, *next) = (None, *next - 1);
+            return Ok(());
+        }
         self.ok()
     }
 
-    /// Executes the queue. The [parts](super::mixed) after it in the pipeline share its entry. `next` is set to the position after them.
+    /// Executes the queue. The [parts](super::mixed) after it in the pipeline share its entry. `next` is set to the position after them,
+    /// or back to that of EXEC if nothing has run.
     async fn exec(&mut self, next: &mut usize) -> CommandResult {
         let watch = self.session.watch.take();
         let mut queue = match self.leave() {
@@ -191,18 +208,28 @@ impl PipelineRunner<'_> {
             }
             Multi::Queueing(_) => return Err(CommandError::EXEC_ABORTED),
         };
-        self.check_queue(&mut queue).await?;
+        if self.unconfirmed.is_none() {
+            self.check_queue(&mut queue).await?;
+        }
         let after = *next;
         let mut parts = Parts::after_transaction(after);
-        let mut sent = self.send(&queue, watch, Some(&mut parts)).await;
-        if let ExecResult::Failed(Failure::Refused(_)) | ExecResult::Refused(_) = &sent
-            && !parts.starts().is_empty()
-        {
+        let mut sent = self.send(&queue, watch.as_ref(), Some(&mut parts)).await;
+        let is_refused = match &sent {
+            ExecResult::Failed(failure) => failure.may_be_for_one_part(),
+            sent => matches!(sent, ExecResult::Refused(_)),
+        };
+        if is_refused && !parts.starts().is_empty() {
             // Nothing was executed, perhaps because of another part. Send this transaction alone.
             parts = Parts::after_transaction(after);
             sent = self.send(&queue, None, None).await;
         }
         let (replies, batch) = match sent {
+            ExecResult::Unconfirmed => {
+                self.session.client.note_queue(Some(&queue));
+                (self.session.multi, self.session.watch) = (Multi::Queueing(queue), watch);
+                *next -= 1;
+                return Ok(());
+            }
             ExecResult::Off => {
                 Writer::new(self.out, self.session.protocol).null_array();
                 return Ok(());
@@ -232,7 +259,7 @@ impl PipelineRunner<'_> {
     async fn send(
         &mut self,
         queue: &MultiQueue,
-        watch: Option<SessionWatch>,
+        watch: Option<&SessionWatch>,
         parts: Option<&mut Parts>,
     ) -> ExecResult {
         let mut in_window = 0;
@@ -261,14 +288,21 @@ impl PipelineRunner<'_> {
         }
         let _permit = request_memory::to_write(shared, &command_batch).await;
         let reads_only = command_batch.reads_only();
-        let ran = match &watch {
-            Some(watch) => {
-                watch::run_if_unchanged(&shared.regions, command_batch, watch, reads).await
-            }
-            None => shared.regions.run(&command_batch, reads).await.map(Some),
+        let mut is_off = false;
+        let run = async |batch: &CommandBatch| {
+            let Some(watch) = watch else {
+                return shared.regions.run(batch, reads).await;
+            };
+            let ran = watch::run_if_unchanged(&shared.regions, batch.clone(), watch, reads).await?;
+            is_off = ran.is_none();
+            ran.ok_or(failure::AGAIN)
         };
-        match ran {
-            Ok(Some(response)) => {
+        match self.run_for_users(&mut command_batch, run).await {
+            None => ExecResult::Unconfirmed,
+            // The null reply would tell that a key has changed.
+            Some(_) if is_off && self.unconfirmed.is_some() => ExecResult::Unconfirmed,
+            Some(_) if is_off => ExecResult::Off,
+            Some(Ok(response)) => {
                 if !reads_only {
                     self.session.window.learn(in_window, response.replies.len());
                 }
@@ -277,8 +311,7 @@ impl PipelineRunner<'_> {
                     .stop_clock_for_batch(reads_only, response.times);
                 ExecResult::Answered(response.replies, batch)
             }
-            Ok(None) => ExecResult::Off,
-            Err(failure) => ExecResult::Failed(failure),
+            Some(Err(failure)) => ExecResult::Failed(failure),
         }
     }
 

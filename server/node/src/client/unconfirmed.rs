@@ -1,69 +1,58 @@
 //! With `read-leases no`, a node must confirm its users for each request. It does that together with the commands, not before them.
 //!
-//! Reads run while the leader is asked, and their replies count only if nothing has changed. Writes carry the version of the users that
-//! has allowed them, and the leader refuses them if it knows a newer one. In every other case the commands take the usual way afterwards.
+//! | request | what confirms the users |
+//! |---|---|
+//! | reads and WATCH | the leader is asked meanwhile, and the replies count only if nothing has changed |
+//! | writes, also scripts and transactions | they carry the version of the users that has allowed them, and the leader refuses them if it knows a newer one |
+//! | MULTI, and queued commands that are not the last of their pipeline | their EXEC, which aborts if one of them is forbidden |
+//!
+//! If that fails, nothing has run. The node then confirms its users, and the commands take the usual way.
 
-use base::session::{Multi, Reads, ReplyMode};
+use base::session::{Multi, MultiQueue, Reads, ReplyMode};
 use futures_util::future::join;
-use smallvec::SmallVec;
+use state_machine::Call;
+use storage::level;
 
-use super::builder;
 use super::dispatch::{Dispatch, Passed, gate};
 use super::runner::PipelineRunner;
+use super::{builder, upload};
 use crate::region::batch::{CommandBatch, MAX_BATCH_BYTES};
 use crate::region::failure::{Failure, Refusal};
 use crate::route::RouteResult;
-use crate::services::{request_memory, users};
+use crate::services::registry::{CommandHandler, Verb};
+use crate::services::users;
 
-impl PipelineRunner<'_> {
-    /// Runs the batch that begins at `at`, although the users may not be current. Returns the next position, or `None` if nothing has run.
-    pub(super) async fn run_unconfirmed(&mut self, at: usize) -> Option<usize> {
-        let shared = self.shared;
-        let version = shared.store.users.version();
+impl<'c> PipelineRunner<'c> {
+    /// The request at `at`, if it may run although the users may not be current. Sets [`Self::unconfirmed`] then.
+    pub(super) fn pass_unconfirmed(&mut self, at: usize) -> Option<Dispatch<'c, 'c>> {
+        let version = self.shared.store.users.version();
         if !self.may_run_unconfirmed() {
             return None;
         }
-        let Dispatch::Data(first) = gate(shared, self.session, self.pipeline.args(at)) else {
-            return None;
+        let next = gate(self.shared, self.session, self.pipeline.args(at));
+        let may_run = match (&self.session.multi, &next) {
+            (Multi::No, Dispatch::Data(first)) => {
+                first.timeout_ms().is_none()
+                    && upload::position(first.call()).is_none()
+                    && !self.leader_takes_usual_way(first)
+            }
+            (Multi::Queueing(queue), Dispatch::Transaction(_, Verb::Exec, _)) => {
+                self.is_plain_and_allowed(queue)
+            }
+            (Multi::No, Dispatch::Transaction(_, Verb::Multi, _)) => true,
+            (Multi::No, Dispatch::Transaction(_, Verb::Watch, _)) => self.session.watch.is_none(),
+            (Multi::Queueing(_), Dispatch::Data(_) | Dispatch::Admin(..)) => {
+                at + 1 < self.pipeline.len()
+            }
+            _ => false,
         };
-        if self.leader_takes_usual_way(&first) {
-            return None;
-        }
-        let mut ids = SmallVec::new();
-        let (builder, _) = self.batch(at, &[first], &mut ids);
-        let (in_window, mut batch) = (builder.in_window, builder.finish(self.session));
-        batch.request.may_stop_early = true;
-        if batch.request.commands.len() > MAX_BATCH_BYTES
-            || !builder::are_ordinary(&shared.regions, &batch)
-        {
-            return None;
-        }
-        let reads_only = batch.reads_only();
-        let ran = match reads_only {
-            true => self.read_while_confirming(&batch, version).await?,
-            false => self.write_with_version(batch, version, at).await?,
-        };
-        if let (Ok(response), false) = (&ran, reads_only) {
-            self.session.window.learn(in_window, response.replies.len());
-        }
-        let next = self.finish_batch(ran, &ids, reads_only, at);
-        self.show_requests(at..next);
-        Some(next)
-    }
-
-    /// On the leader, one barrier serves both the users and the reads. It also serves a write that may turn out to change nothing, and
-    /// then needs no entry.
-    fn leader_takes_usual_way(&self, first: &Passed<'_, '_>) -> bool {
-        let (regions, call) = (&self.shared.regions, first.call());
-        match call.writes() {
-            true => !first.must_write() && regions.of_call(call).is_some_and(|it| it.leads()),
-            false => !regions.is_sharded() && regions.root().leads(),
-        }
+        self.unconfirmed = may_run.then_some(version);
+        may_run.then_some(next)
     }
 
     fn may_run_unconfirmed(&self) -> bool {
         let (shared, session) = (self.shared, &*self.session);
-        matches!(session.multi, Multi::No)
+        !shared.store.read_leases.are_on()
             && matches!(session.reads(), Reads::Leader)
             && session.reply == ReplyMode::On
             && session.tracks.mode.is_none()
@@ -75,16 +64,104 @@ impl PipelineRunner<'_> {
             && (shared.regions.root().leader().is_some() || users::ensure_bootstrapped(shared).is_ok())
     }
 
+    /// On the leader, one barrier serves both the users and the reads. It also serves a write that turns out to change nothing, and then
+    /// needs no entry.
+    fn leader_takes_usual_way(&self, first: &Passed<'_, '_>) -> bool {
+        let (regions, call) = (&self.shared.regions, first.call());
+        match call.writes() {
+            true if first.must_write() => false,
+            true => regions
+                .of_call(call)
+                .is_some_and(|it| it.leads() && !self.reader(&it).would_write(&*it, call)),
+            false => !regions.is_sharded() && regions.root().leads(),
+        }
+    }
+
+    /// Whether a transaction has data commands, and otherwise only messages, and its user may still run them all.
+    fn is_plain_and_allowed(&self, queue: &MultiQueue) -> bool {
+        let (entries, user) = (self.shared.registry.entries(), &self.session.login.user);
+        let is_data = |id: usize| matches!(entries[id].runs, CommandHandler::Data(_));
+        queue.iter().any(|it| is_data(it.id))
+            && queue.iter().all(|it| {
+                let entry = &entries[it.id];
+                (is_data(it.id) || entry.publishes())
+                    && (user.is_unrestricted()
+                        || (user.check(&entry.profile, &it.args, self.session.db)).is_ok())
+            })
+    }
+
+    /// Runs a batch with `run`. While the users are [unconfirmed](Self::unconfirmed), it confirms them too. `None` if that fails: then
+    /// nothing was written.
+    #[inline]
+    pub(super) async fn run_for_users(
+        &mut self,
+        batch: &mut CommandBatch,
+        run: impl AsyncFnOnce(&CommandBatch) -> RouteResult,
+    ) -> Option<RouteResult> {
+        let Some(version) = self.unconfirmed else {
+            return Some(run(batch).await);
+        };
+        let ran = match (self.may_send_unconfirmed(batch), batch.reads_only()) {
+            (false, _) => None,
+            (true, true) => Box::pin(self.read_while_confirming(batch, run, version)).await,
+            (true, false) => {
+                (batch.request.checks_users, batch.request.users_version) = (true, version);
+                Some(run(batch).await).filter(|ran| self.is_final_write(ran))
+            }
+        };
+        if ran.is_none() {
+            self.session.client.note_writing(false);
+        }
+        ran
+    }
+
+    fn may_send_unconfirmed(&self, batch: &CommandBatch) -> bool {
+        let shared = self.shared;
+        // A monitor must see a script before its commands. And the leader tries the scripts of a transaction before its entry.
+        let is_plain_script = |call: Call<'_>| {
+            call.runs_script()
+                && call.writes()
+                && batch.request.transaction.is_none()
+                && !shared.store.called.monitors().is_any()
+                && shared.regions.root().level() >= level::CHECKED_SCRIPTS
+        };
+        let is_special =
+            |call: Call<'_>| !builder::is_ordinary(&shared.regions, call) && !is_plain_script(call);
+        batch.request.commands.len() <= MAX_BATCH_BYTES && !Call::any(&batch.request, is_special)
+    }
+
+    /// Whether the outcome of a write with a version goes to the client.
+    fn is_final_write(&mut self, ran: &RouteResult) -> bool {
+        // A leader says BUSY without a proof that it leads.
+        if ran
+            .as_ref()
+            .is_ok_and(|it| !it.replies.starts_with(b"-BUSY "))
+        {
+            self.session.login.confirm();
+        }
+        matches!(
+            ran,
+            Ok(_) | Err(Failure::Unknown | Failure::Refused(Refusal::NoLeader(_)))
+        )
+    }
+
+    /// After a confirmation: whether the users still have this version, and there is no pause. Then the login is confirmed too.
+    pub(super) fn accept(&mut self, version: u64) -> bool {
+        let is_unchanged = self.shared.store.has_users_without_pause(version);
+        if is_unchanged {
+            self.session.login.confirm();
+        }
+        is_unchanged
+    }
+
     async fn read_while_confirming(
-        &self,
+        &mut self,
         batch: &CommandBatch,
+        run: impl AsyncFnOnce(&CommandBatch) -> RouteResult,
         version: u64,
     ) -> Option<RouteResult> {
-        let shared = self.shared;
-        let (root, run) = (
-            shared.regions.root(),
-            shared.regions.run(batch, Reads::Leader),
-        );
+        let (shared, run) = (self.shared, run(batch));
+        let root = shared.regions.root();
         let (is_confirmed, ran) =
             if !shared.regions.is_sharded() && root.may_read_as_follower(batch) {
                 // The read makes this replica execute the Root's log, which has the users and the pause.
@@ -97,29 +174,10 @@ impl PipelineRunner<'_> {
             } else {
                 join(users::try_confirm(shared), run).await
             };
-        let is_unchanged =
-            shared.store.users.version() == version && shared.store.pause.mode().is_none();
-        // An error reveals no data, and another attempt would wait for a leader again.
-        ((is_confirmed && is_unchanged) || ran.is_err()).then_some(ran)
-    }
-
-    async fn write_with_version(
-        &self,
-        mut batch: CommandBatch,
-        version: u64,
-        at: usize,
-    ) -> Option<RouteResult> {
-        (batch.request.checks_users, batch.request.users_version) = (true, version);
-        let _permit = request_memory::to_write(self.shared, &batch).await;
-        if !self.begin_write(at..at + batch.properties.commands) {
-            return None;
+        if is_confirmed && self.accept(version) {
+            return Some(ran);
         }
-        let ran = self.shared.regions.forward_whole(&batch).await;
-        self.session.client.note_writing(false);
-        matches!(
-            ran,
-            Ok(_) | Err(Failure::Unknown | Failure::Refused(Refusal::NoLeader(_)))
-        )
-        .then_some(ran)
+        // An error reveals no data, and another attempt would wait for a leader again.
+        ran.is_err().then_some(ran)
     }
 }

@@ -38,6 +38,11 @@ pub enum Failure {
 pub const AGAIN: Failure = Failure::TryAgain { leader: None };
 
 impl Failure {
+    /// Whether nothing of a request has run, and its other parts may succeed without the refused one.
+    pub fn may_be_for_one_part(&self) -> bool {
+        matches!(self, Self::Refused(refusal) if !matches!(refusal, Refusal::NoLeader(_)))
+    }
+
     /// Whether the failed batch may run again in the same Region: it was not executed, or it only reads.
     pub fn may_run_again(&self, reads_only: bool) -> bool {
         match self {

@@ -25,7 +25,7 @@ use super::indexing::room;
 use super::loading::{self, ReadLoads};
 use super::long_writes::{self, Preparations};
 use super::replica::Replica;
-use super::{ReadProof, prefetch, read, script};
+use super::{OnDisk, ReadProof, prefetch, read, script};
 use crate::store::unreadable;
 
 /// The longest that a write waits for evictions. A stalled disk delays them too, and causes its own refusals.
@@ -284,6 +284,9 @@ impl<'b, R: Replica> BatchRun<'b, R> {
         let (replica, request) = (self.replica, &*self.request);
         match obstacle {
             Obstacle::Elsewhere => return Err(Error::Elsewhere),
+            Obstacle::NoLease if self.would_write() => {
+                (self.goal, self.unchecked) = (Goal::Propose, [].iter());
+            }
             Obstacle::NoLease => self.pass_barrier().await?,
             Obstacle::Hold => until_released(replica, request).await?,
             Obstacle::ColdKeys => {
@@ -322,6 +325,15 @@ impl<'b, R: Replica> BatchRun<'b, R> {
             Obstacle::LongWrite => self.preparations = long_writes::prepare(replica, request).await,
         }
         Ok(None)
+    }
+
+    /// Whether the batch is a script or probe that needs an entry. The barrier would then cost a round trip for nothing.
+    fn would_write(&self) -> bool {
+        let (replica, request) = (self.replica, &*self.request);
+        self.properties.writes
+            && Call::any(request, |call| {
+                (replica.reader(request, OnDisk::REFUSED)).would_write(replica, call)
+            })
     }
 
     /// Begins the reads anew after a barrier. What they have seen without the lease is void.

@@ -136,7 +136,12 @@ impl Region {
         if batch.properties.counts_keys {
             self.until_counts_are_exact().await;
         }
-        let goal = Goal::Read(ReadProof::Lease);
+        // A deposed leader can only make a watch begin too early, and EXEC abort needlessly.
+        let is_watch = (batch.request.transaction.as_ref()).is_some_and(|it| it.begins);
+        let goal = Goal::Read(match is_watch && self.is_settled_leader() {
+            true => ReadProof::Given,
+            false => ReadProof::Lease,
+        });
         let mut run = BatchRun::new(self, goal, batch.properties, &batch.request);
         run.link = room;
         run.finish().await

@@ -13,6 +13,7 @@ use storage::proto::command::Request;
 use storage::random;
 
 use super::Region;
+use super::replica::Replica;
 
 /// How reads deal with large collections that are only on disk. By default they load them under the lock.
 #[derive(Clone, Copy, Default)]
@@ -152,6 +153,17 @@ impl<'l> CommandReader<'l> {
         (self.no_touch, self.effects.tracking_client) = (true, TrackingClient::default());
         let mut reply = BytesMut::new();
         self.run(dataset, call, &mut Writer::new(&mut reply, Protocol::Resp2))
+    }
+
+    /// Whether a script or probe finds something to write. That needs no proof that the memory is current: the entry runs it anew.
+    pub(crate) fn would_write(self, replica: &impl Replica, call: Call<'_>) -> bool {
+        let machine = replica.machine();
+        let may_block = machine.may_be_cold() && replica.has_slow_disk();
+        !may_block
+            && matches!(
+                self.dry_run(&machine.dataset().read(), call),
+                Ok(Ran::MustWrite)
+            )
     }
 
     /// Runs one command.

@@ -44,14 +44,14 @@ impl Region {
         }
     }
 
-    /// False if a write asks for a check of its users, and an acknowledged change of them may be newer. The write must be bound to this
-    /// term, so that it can only be committed if this node still leads.
+    /// False if a write asks for a check of its users, and an acknowledged change of them or a pause may be newer. The write must be
+    /// bound to this term, so that it can only be committed if this node still leads.
     pub(crate) fn check_users(&self, request: &mut Request) -> bool {
         if !std::mem::take(&mut request.checks_users) {
             return true;
         }
         let version = std::mem::take(&mut request.users_version);
-        self.is_settled_leader() && self.store.users.version() <= version
+        self.is_settled_leader() && self.store.has_users_without_pause(version)
     }
 
     async fn write_with(

@@ -130,7 +130,7 @@ impl Regions {
     /// Runs a batch of a client's commands, on whichever nodes lead their Regions.
     pub async fn run(&self, batch: &CommandBatch, reads: Reads) -> RouteResult {
         if !self.is_sharded()
-            && !batch.properties.searches
+            && !(batch.properties.searches || batch.request.checks_users)
             && self.root.can_write_at_once(batch)
             && let Some(answer) = self.if_final(self.root.write_at_once(batch.clone()).await)
         {
@@ -146,6 +146,7 @@ impl Regions {
         reads: Reads,
     ) -> LocalBoxFuture<'r, RouteResult> {
         match self.is_sharded() {
+            _ if batch.request.checks_users => Box::pin(self.forward_whole(batch)),
             _ if search::is_for_node(batch) => Box::pin(self.search(batch, reads)),
             true => Box::pin(self.run_sharded(batch, reads)),
             false => Box::pin(self.run_unsharded(batch, reads)),

@@ -46,10 +46,9 @@ impl Regions {
         if !region.accepts(&request) && region.leads() {
             return reply(Ok(refusal(region, &request)));
         }
+        let users_version = request.checks_users.then_some(request.users_version);
         if !region.check_users(&mut request) {
-            return reply(Err(ForwardError::Refused {
-                reason: UNCONFIRMED_USERS.to_owned(),
-            }));
+            return reply(Err(unconfirmed_users()));
         }
         let (arrived_ns, db) = (monotonic_ns(), request.db);
         let properties = match BatchProperties::of(&request) {
@@ -94,10 +93,16 @@ impl Regions {
         {
             reply(Err(refusal.into()));
         } else if may_only_read && region.has_leader_duties() {
-            let region = Arc::clone(region);
+            let (region, store) = (Arc::clone(region), Arc::clone(&self.store));
             self.store.background.spawn(async move {
                 match region.try_as_read(&batch, Some(&room)).await {
                     Ok(None) => submit(&region, batch, arrived_ns, reply),
+                    // No entry has proven that the check was made by the leader. The barrier of the read has.
+                    Ok(Some(_))
+                        if users_version.is_some_and(|it| !store.has_users_without_pause(it)) =>
+                    {
+                        reply(Err(unconfirmed_users()))
+                    }
                     Ok(Some(replies)) => reply(Ok(response(replies, db))),
                     Err(error) => reply(Err(to_forward_error(error))),
                 }
@@ -137,6 +142,12 @@ impl Regions {
         let mut out = Writer::new(&mut refused, state_machine::protocol(request.protocol));
         (0..replies).for_each(|_| out.error(&error.to_string()));
         Some(refused.freeze())
+    }
+}
+
+fn unconfirmed_users() -> ForwardError {
+    ForwardError::Refused {
+        reason: UNCONFIRMED_USERS.to_owned(),
     }
 }
 

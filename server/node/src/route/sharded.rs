@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use state_machine::{Call, Reach};
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, Slot};
 use storage::proto::command::RaftCmdResponse;
-use storage::shard::Slots;
+use storage::shard::{Slots, slot_of};
 use tokio::time::timeout;
 
 use super::driver::{Sender, may_publish};
@@ -162,23 +162,38 @@ impl Regions {
     }
 
     /// Sends a batch of writes to one leader, which executes or refuses it as a whole. [`Failure::Elsewhere`] if it has several slots.
-    pub async fn forward_whole(&self, batch: &CommandBatch) -> RouteResult {
-        let mut to = Destination::Region(FIRST_REGION);
-        if self.is_sharded() {
-            let mut only = None;
-            let is_elsewhere = |call: Call<'_>| !matches!(Reach::of(call), Reach::Slot(slot) if *only.get_or_insert(slot) == slot);
-            if Call::any(&batch.request, is_elsewhere) {
-                return Err(Failure::Elsewhere);
-            }
-            to = Destination::Slot(only);
+    pub(super) async fn forward_whole(&self, batch: &CommandBatch) -> RouteResult {
+        let to = match self.is_sharded() {
+            true => Destination::Slot(Some(self.only_slot(batch).ok_or(Failure::Elsewhere)?)),
+            false => Destination::Region(FIRST_REGION),
+        };
+        let purpose = Purpose::Commands(Reads::Leader);
+        let mut sender = Sender::new(Cow::Borrowed(batch), purpose, to, self);
+        let response = self.send_commands(&mut sender, Reads::Leader).await?;
+        match state_machine::is_undone(&response.replies) && self.is_sharded() {
+            true => Err(Failure::Elsewhere),
+            false => Ok(response),
         }
-        let mut sender = Sender::new(
-            Cow::Borrowed(batch),
-            Purpose::Commands(Reads::Leader),
-            to,
-            self,
-        );
-        self.send_commands(&mut sender, Reads::Leader).await
+    }
+
+    /// The slot of all keys that a batch uses or watches. `None` also if a script or a message may need another one.
+    fn only_slot(&self, batch: &CommandBatch) -> Option<Slot> {
+        let mut only = None;
+        let mut is_other = |slot| *only.get_or_insert(slot) != slot;
+        // An undone script must be all that has run.
+        let may_leave = |call: Call<'_>| {
+            call.runs_script()
+                && (!batch.is_one_script() || self.may_stray(call) || self.may_be_undone(call))
+        };
+        let has_several = Call::any(&batch.request, |call| match Reach::of(call) {
+            Reach::Slot(slot) => is_other(slot) || may_leave(call),
+            _ => true,
+        }) || batch.request.transaction.as_ref().is_some_and(|it| {
+            !it.published.is_empty()
+                || !it.further_watches.is_empty()
+                || it.watched.iter().any(|it| is_other(slot_of(&it.key)))
+        });
+        only.filter(|_| !has_several)
     }
 
     /// Runs a batch in a cluster that is not sharded, as far as this node knows.

@@ -122,6 +122,11 @@ impl Store {
                 .fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed),
         )
     }
+
+    /// Whether this node knows of no users after this version, and of no pause.
+    pub fn has_users_without_pause(&self, version: u64) -> bool {
+        self.users.version() <= version && self.pause.mode().is_none()
+    }
 }
 
 /// Stops the process after the engine has failed in a read. If it continued, it could answer from missing data.
