@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use rustix::process::Signal;
 use tests::process::{Client, Cluster, Load, Server, free_port, until};
 
 const SECRET: [&str; 2] = ["--cluster-secret", "secret of the tests"];

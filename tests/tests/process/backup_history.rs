@@ -77,7 +77,7 @@ fn restart(cluster: &mut Cluster, meanwhile: impl Fn(&Path)) {
 
 /// Leaves two series, and the key `k` that only the second one has.
 fn make_gap(data: &Path, url: &str) -> Server {
-    stop(&mut start(data, url));
+    start(data, url).stop();
     let mut unsaved = Server::start(data, &[]);
     unsaved.client().text(&["SET", "k", "v"]);
     unsaved.client().text(&["RAFT.SNAPSHOT"]);
@@ -171,7 +171,7 @@ fn a_gap_shows_until_the_series_before_it_expires() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("{}/backups", dir.path().display());
     let data = dir.path().join("data");
-    stop(&mut make_gap(&data, &url));
+    make_gap(&data, &url).stop();
     // The series tells, as it does a member that joins later.
     fs::remove_file(data.join("backup-lineage")).expect("removed");
     let server = start(&data, &url);
@@ -190,7 +190,7 @@ fn after_an_upgrade_a_cluster_continues_and_deletes_its_earlier_series() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("{}/backups", dir.path().display());
     let data = dir.path().join("data");
-    stop(&mut make_gap(&data, &url));
+    make_gap(&data, &url).stop();
     remove_lineage(&data, &url);
     assert!(list(&url).contains("GAP: the moments from"));
     let mut kept = files(&url);
@@ -207,7 +207,7 @@ fn after_an_upgrade_a_series_that_is_older_than_the_node_stays() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("{}/backups", dir.path().display());
     let (data, younger) = (dir.path().join("data"), dir.path().join("younger"));
-    stop(&mut make_gap(&data, &url));
+    make_gap(&data, &url).stop();
     remove_lineage(&data, &url);
     let copied = Command::new("cp")
         .arg("-r")

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use parking_lot::Mutex;
-use rustix::process::Signal;
 use tests::process::{Cluster, Server, free_port, until};
 
 /// The same port at each start in `dir`. At another one, the node would count as moved.
@@ -185,7 +184,7 @@ fn a_hole_in_the_log_begins_a_new_series_and_the_old_one_expires() {
         format!("{}/backups", dir.path().display()),
         dir.path().join("data"),
     );
-    stop(&mut start(&data, &url));
+    start(&data, &url).stop();
     let mut unsaved = Server::start(&data, &[]);
     unsaved.client().text(&["SET", "k", "v"]);
     unsaved.client().text(&["RAFT.SNAPSHOT"]);

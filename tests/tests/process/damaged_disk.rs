@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::Path;
 
-use rustix::process::Signal;
 use tests::process::{Cluster, Server, until};
 
 const ACCEPT: [&str; 2] = ["--accept-data-loss", "yes"];

@@ -7,7 +7,7 @@ use std::thread;
 
 use resp::Frame;
 use rustix::process::Signal;
-use tests::process::{Client, Cluster, Proxies, Rule, Server, free_port, until};
+use tests::process::{Client, Cluster, Proxies, Rule, Server, until};
 
 /// Waits until this many clients of all nodes are in the leader's queue.
 fn until_waiting(leader: &Server, clients: usize) {

@@ -5,7 +5,6 @@ mod links;
 
 use std::path::Path;
 
-use rustix::process::Signal;
 use tests::process::{Client, Load, Server, until};
 
 const SECRET: [&str; 2] = ["--cluster-secret", "secret of the tests"];

@@ -2,7 +2,6 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use rustix::process::Signal;
 use tests::process::{Cluster, Server, until, wait_for_equal_digests};
 
 /// Reads whose replies have no order that Redis promises.

@@ -12,7 +12,6 @@ use rand::SeedableRng;
 use rand::distr::{Alphanumeric, SampleString};
 use rand_chacha::ChaCha8Rng;
 use rustix::fs::{Mode, OFlags};
-use rustix::process::Signal;
 use tempfile::TempDir;
 use tests::process::{Server, free_port, until};
 
@@ -55,7 +54,7 @@ impl Site {
     fn objects(&self, folder: &str) -> Vec<PathBuf> {
         let series = files(Path::new(&self.url));
         let series = series.iter().find(|path| path.join("backups").exists());
-        files(&series.expect("a series").join(folder))
+        files(series.expect("a series").join(folder))
     }
 
     /// The object from which a restore reads the last log entry. Objects can overlap, and a restore takes the first one that has it.
@@ -129,7 +128,7 @@ fn damage(object: &Path) {
 #[test]
 fn an_older_backup_and_the_log_stand_in_for_a_damaged_one() {
     let site = Site::new();
-    let old = site.serve("old", &[]);
+    let mut old = site.serve("old", &[]);
     for _ in 0..2 {
         count(&old);
         back_up(&old);
@@ -162,7 +161,7 @@ fn an_older_backup_and_the_log_stand_in_for_a_damaged_one() {
 #[test]
 fn a_killed_restore_resumes_and_answers_probes() {
     let site = Site::new();
-    let old = site.serve("old", &[]);
+    let mut old = site.serve("old", &[]);
     let mut random = ChaCha8Rng::seed_from_u64(1);
     let value = Alphanumeric.sample_string(&mut random, 50_000);
     let script = "for i = 1, 260 do redis.call('set', i, i .. ARGV[1]) end";
@@ -193,12 +192,12 @@ fn a_killed_restore_resumes_and_answers_probes() {
 #[test]
 fn the_newest_series_is_taken_unless_its_cluster_began_empty() {
     let site = Site::new();
-    let first = site.serve("first", &[]);
+    let mut first = site.serve("first", &[]);
     for _ in 0..20 {
         count(&first);
     }
     first.stop();
-    let second = site.serve("second", &["--restore", &site.url]);
+    let mut second = site.serve("second", &["--restore", &site.url]);
     assert_eq!(count(&second), "21");
     second.stop();
     assert_eq!(count(&site.restore("third")), "22");
@@ -214,7 +213,7 @@ fn the_newest_series_is_taken_unless_its_cluster_began_empty() {
     let refusal = Server::refused(&site.data("late"), &initial_member.concat());
     assert!(refusal.contains("just restored"), "{refusal}");
 
-    stop(site.serve("mistake", &[]));
+    site.serve("mistake", &[]).stop();
     let refusal = site.refusal("fourth");
     assert!(refusal.contains("its cluster began empty"), "{refusal}");
 }
@@ -222,9 +221,9 @@ fn the_newest_series_is_taken_unless_its_cluster_began_empty() {
 #[test]
 fn older_data_is_never_restored_in_place_of_a_series_with_missing_backups() {
     let site = Site::new();
-    stop(site.serve("first", &[]));
+    site.serve("first", &[]).stop();
     let options = ["--restore", &site.url, "--backup-log-interval", "1"];
-    let second = site.serve("second", &options);
+    let mut second = site.serve("second", &options);
     // The head names the backup from the next round on.
     let field = |name| second.client().info("persistence", name).parse::<u64>();
     let backup_time = field("backup_last_time").expect("a time");

@@ -8,7 +8,6 @@ use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use rustix::process::Signal;
 use tests::process::bucket::{Bucket, Reply, Request};
 use tests::process::{Server, free_port, program, until};
 
@@ -306,7 +305,7 @@ fn objects_get_a_checksum_only_where_the_bucket_wants_one() {
     for (wants_sum, refusal) in refusals {
         let site = Site::new();
         // A broken connection makes the client try a checksum.
-        let mut first = Some(Reply::HangUp).filter(|_| !wants_sum);
+        let mut first = (!wants_sum).then_some(Reply::HangUp);
         site.bucket
             .set_rule(move |request| match request.method == "PUT" {
                 true if has_sum(request) != wants_sum => refusal(),

@@ -57,8 +57,8 @@ fn an_endless_script_is_known_and_ended_through_any_node() {
     let mut clients: Vec<Client> = cluster.nodes.iter().map(|node| node.client()).collect();
     assert_eq!(clients[leader].text(&["SET", "k", "1"]), "OK");
     let term = clients[leader].info("raft", "raft_term");
-    for through in 0..3 {
-        let mut running = cluster.nodes[through].client();
+    for (through, node) in cluster.nodes.iter().enumerate() {
+        let mut running = node.client();
         let run = thread::spawn(move || running.text(&["EVAL", "while true do end", "0"]));
         until("everybody is told", || {
             let mut replies = clients.iter_mut().map(|client| client.text(&["GET", "k"]));

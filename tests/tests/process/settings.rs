@@ -6,7 +6,6 @@ mod every_directive;
 use std::ffi::OsString;
 
 use base::config::source::{self, Invocation};
-use rustix::process::Signal;
 use storage::proto::store::{ClusterSetting, ClusterSettings};
 use tests::process::{Authority, CLUSTER_SECRET, Cluster, Server, free_port, until};
 

@@ -44,7 +44,7 @@ fn words_last_through_checkpoints_and_backups_until_their_index_or_database_goes
     let mut server = backups::start(&dir.path().join("old"), &url);
     backups::wait_for(&server, "ok");
     add_words(&mut server.client());
-    backups::stop(&mut server);
+    server.stop();
     check_words(&mut Server::start(&dir.path().join("new"), &["--restore", &url]).client());
     let client = &mut restart(&mut server);
     expect(
@@ -73,7 +73,7 @@ fn words_last_through_checkpoints_and_backups_until_their_index_or_database_goes
         ],
     );
     create(client, TEXTS);
-    backups::stop(&mut server);
+    server.stop();
     expect(
         &mut restart(&mut server),
         &[

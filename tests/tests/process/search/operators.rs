@@ -82,7 +82,7 @@ fn a_backup_has_the_definitions() {
     create(&mut server.client(), "i SCHEMA n NUMERIC");
     fill(&mut server.client(), 3);
     expect(&mut server.client(), &[("FT.ALIASADD other i", "OK")]);
-    backups::stop(&mut server);
+    server.stop();
     let restored = Server::start(&dir.path().join("new"), &["--restore", &url]);
     expect(
         &mut restored.client(),

@@ -14,7 +14,7 @@ mod placement;
 mod stalls;
 mod transactions;
 
-use tests::process::{Client, Server, say, until};
+use tests::process::{Server, say, until};
 
 /// Sends `RAFT.SHARD order` to the first node, and waits until all say that it is carried out.
 fn shard(nodes: &[Server], order: &str) {

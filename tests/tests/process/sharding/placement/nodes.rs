@@ -2,7 +2,6 @@
 
 use std::fs;
 
-use rustix::process::Signal;
 use tests::process::{Cluster, Load, Server, free_port, until};
 
 use super::super::{say, shard, until_all_say};
