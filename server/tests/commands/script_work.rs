@@ -282,6 +282,11 @@ fn loaded_scripts_change_their_edition_with_the_level() {
         replica.apply(&["FUNCTION", "LOAD", &library("plain", "")]),
         "plain"
     );
+    let below_8 = library(
+        "below_8",
+        "if redis.REDIS_VERSION == '8.8.0' then unknown() end",
+    );
+    assert_eq!(replica.apply(&["FUNCTION", "LOAD", &below_8]), "below_8");
     let refused = replica.apply(&["FUNCTION", "LOAD", &of_valkey]);
     assert!(refused.contains("global variable 'server'"), "{refused}");
     let digest = replica.apply(&["SCRIPT", "LOAD", VERSION]);
@@ -293,6 +298,7 @@ fn loaded_scripts_change_their_edition_with_the_level() {
     replica.level = REDIS_8;
     assert_eq!(replica.apply(&["FUNCTION", "LOAD", &of_valkey]), "valkey");
     assert_eq!(versions(&replica), ["8.8.0", "8.8.0", "7.2.4"]);
+    assert_eq!(replica.apply(&["FCALL", "below_8", "0"]), "7.4.0");
 }
 
 /// The replies at the older level are those of the release whose newest level is 8.

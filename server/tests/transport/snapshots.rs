@@ -18,7 +18,8 @@ use transport::TransportConfig;
 use super::nodes::{Node, Ports, message, pair, until};
 use super::proxy::{Proxy, Rule};
 use super::wire::{
-    FOR_SNAPSHOT, Hello, PONG, Raw, SNAPSHOT_BEGIN, SNAPSHOT_CHUNK, SNAPSHOT_END, frame,
+    FOR_SNAPSHOT, Hello, PONG, Raw, SNAPSHOT_BEGIN, SNAPSHOT_CHUNK, SNAPSHOT_END, SNAPSHOT_RESUME,
+    frame,
 };
 
 const INDEX: u64 = 77;
@@ -334,6 +335,7 @@ async fn stream(node: &Node, chunks: &[SnapshotChunk]) -> Result<(), String> {
         match raw.frame().await.expect("the last word") {
             // A receiver that is busy writing says that it is there.
             (PONG, _) => {}
+            (SNAPSHOT_RESUME, first_chunk) => assert_eq!(first_chunk[..], [0; 8]),
             (kind, payload) => {
                 assert_eq!(kind, SNAPSHOT_END);
                 break payload;

@@ -20,6 +20,7 @@ pub(crate) const FORWARD_RESPONSE: u8 = 0xD2;
 pub(crate) const SNAPSHOT_BEGIN: u8 = 0xE1;
 pub(crate) const SNAPSHOT_CHUNK: u8 = 0xE2;
 pub(crate) const SNAPSHOT_END: u8 = 0xE3;
+pub(crate) const SNAPSHOT_RESUME: u8 = 0xE4;
 
 pub(crate) const FOR_RAFT: u8 = 1;
 pub(crate) const FOR_FORWARDING: u8 = 2;
