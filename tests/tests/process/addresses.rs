@@ -58,20 +58,17 @@ fn assert_whole(nodes: &[Server], key: &str) {
         });
     }
     for (id, node) in (1..).zip(nodes) {
-        until("the node leads when it is asked to", || {
+        // It is asked again and again, because a slow disk makes it hand the leadership on.
+        until("the node leads, and knows the others' new ports", || {
             let ask = ["RAFT.TRANSFER_LEADER", &id.to_string()];
             // Refused while it has not caught up, or leads already.
             Client::connect(nodes[0].port()).ok()?.call(&ask).ok()?;
             let leads = node.client().info("raft", "raft_role") == "leader";
-            (leads && node.client().info("replication", "connected_slaves") == "2").then_some(())
+            let reported = node.client().text(&["INFO", "replication"]);
+            let mut others = nodes.iter().filter(|other| other.port() != node.port());
+            let knows_all = others.all(|it| reported.contains(&format!("port={},", it.port())));
+            (leads && knows_all && reported.contains("connected_slaves:2\r\n")).then_some(())
         });
-        for other in nodes.iter().filter(|other| other.port() != node.port()) {
-            let port = format!("port={},", other.port());
-            until("its new port is known", || {
-                let reported = node.client().text(&["INFO", "replication"]);
-                reported.contains(&port).then_some(())
-            });
-        }
         write(node, &format!("led by {id}"));
     }
 }
