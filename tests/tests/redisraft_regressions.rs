@@ -50,12 +50,6 @@ fn start(dir: &Path, name: &str, member: Option<&Server>) -> Server {
     Server::start(&dir.join(name), &options)
 }
 
-fn wait_for_voters(node: &Server, voters: &str) {
-    until("the number of voters", || {
-        (node.client().info("raft", "raft_voters") == voters).then_some(())
-    });
-}
-
 #[test]
 fn membership_change_during_a_partition() {
     for seed in 0..20 {
@@ -103,14 +97,12 @@ fn restart_with_a_half_written_snapshot() {
         });
         second.kill_and_restart();
     }
-    wait_for_voters(&first, "2");
+    first.wait_for_voters(2);
     assert_eq!(client.text(&["SET", "after", "all"]), "OK");
     let mut client = second.client();
     let ask = ["CLIENT", "STALENESS", "60000"];
     assert_eq!(client.text(&ask), "OK", "it reads its own memory");
-    until("it has applied everything", || {
-        (client.text(&["GET", "after"]) == "all").then_some(())
-    });
+    client.wait_for_text(&["GET", "after"], "all");
     assert_eq!(client.text(&["DBSIZE"]), (LARGE_KEYS + 1).to_string());
     assert_eq!(digest(&first), digest(&second));
 }
@@ -228,13 +220,11 @@ fn a_node_removed_while_it_was_down() {
     let first = start(dir.path(), "first", None);
     let second = start(dir.path(), "second", Some(&first));
     let mut third = start(dir.path(), "third", Some(&first));
-    wait_for_voters(&first, "3");
+    first.wait_for_voters(3);
     let mut client = first.client();
     assert_eq!(client.text(&["SET", "key", "before"]), "OK");
     third.kill();
-    until("it is removed", || {
-        (client.text(&["RAFT.NODE", "REMOVE", "3"]) == "OK").then_some(())
-    });
+    client.wait_for_text(&["RAFT.NODE", "REMOVE", "3"], "OK");
     assert_eq!(client.text(&["SET", "key", "after"]), "OK");
     let term = client.info("raft", "raft_term");
     third.start_again();

@@ -10,6 +10,8 @@ use resp::{Frame, FrameDecoder, encode_command};
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
+use super::until;
+
 /// Longer than any request may wait in the server before it is answered, if only with an error.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -150,6 +152,20 @@ impl Client {
             .find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))
             .unwrap_or_else(|| panic!("INFO {section} has no {field}: {text}"))
             .to_owned()
+    }
+
+    /// Repeats a command until [`Self::text`] returns `expected`.
+    pub fn wait_for_text(&mut self, args: &[&str], expected: &str) {
+        until(&format!("{args:?} returns {expected}"), || {
+            (self.text(args) == expected).then_some(())
+        });
+    }
+
+    /// Waits until a field of INFO has this value.
+    pub fn wait_for_info(&mut self, section: &str, field: &str, value: &str) {
+        until(&format!("{field} is {value}"), || {
+            (self.info(section, field) == value).then_some(())
+        });
     }
 }
 

@@ -224,6 +224,25 @@ impl Server {
         Client::connect(self.port).expect("the server accepts connections")
     }
 
+    /// Like [`Client::wait_for_text`], with a new connection for each attempt.
+    pub fn wait_for_text(&self, args: &[&str], expected: &str) {
+        until(&format!("{args:?} returns {expected}"), || {
+            (self.client().text(args) == expected).then_some(())
+        });
+    }
+
+    /// Like [`Client::wait_for_info`], with a new connection for each attempt.
+    pub fn wait_for_info(&self, section: &str, field: &str, value: &str) {
+        until(&format!("{field} is {value}"), || {
+            (self.client().info(section, field) == value).then_some(())
+        });
+    }
+
+    /// Waits until this node counts this many voters.
+    pub fn wait_for_voters(&self, voters: usize) {
+        self.wait_for_info("raft", "raft_voters", &voters.to_string());
+    }
+
     /// `kill -9`, and waits for the end.
     pub fn kill(&mut self) {
         let has_lost_dir = self.has_answered && !self.has_ended() && !self.dir.exists();

@@ -162,9 +162,7 @@ fn waitaof_counts_only_running_nodes() {
 fn a_lock_library_finds_the_replicas_that_it_insists_on() {
     let cluster = Cluster::start(&[]);
     let mut leader = cluster.nodes[cluster.leader(None)].client();
-    until("the new leader has heard both followers", || {
-        (leader.info("replication", "connected_slaves") == "2").then_some(())
-    });
+    leader.wait_for_info("replication", "connected_slaves", "2");
     for node in &cluster.nodes {
         let mut client = node.client();
         let probe: u64 = client.text(&["WAIT", "0", "0"]).parse().expect("a number");
@@ -336,9 +334,7 @@ fn keys_expire_everywhere() {
     }
     for node in &cluster.nodes {
         let mut client = node.client();
-        until("expired keys are gone", || {
-            (client.text(&["DBSIZE"]) == "0").then_some(())
-        });
+        client.wait_for_text(&["DBSIZE"], "0");
     }
 }
 

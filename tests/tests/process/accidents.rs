@@ -85,12 +85,7 @@ fn a_duplicate_of_a_running_node_is_refused_without_disturbing_the_cluster() {
 fn a_copy_of_a_cluster_with_its_own_addresses_never_joins_the_original() {
     let mut cluster = Cluster::start(&[]);
     let dir = tempfile::tempdir().expect("a directory");
-    let answers = |node: &Server, command: &[&str], expected: &str| {
-        until(&format!("{command:?} returns {expected}"), || {
-            (node.client().text(command) == expected).then_some(())
-        });
-    };
-    answers(&cluster.nodes[0], &["SET", "key", "production"], "OK");
+    cluster.nodes[0].wait_for_text(&["SET", "key", "production"], "OK");
     cluster.wait_until_all_have_everything();
     cluster.nodes.iter_mut().for_each(Server::kill);
     for (id, node) in (1..).zip(&cluster.nodes) {
@@ -100,7 +95,7 @@ fn a_copy_of_a_cluster_with_its_own_addresses_never_joins_the_original() {
     for node in &mut cluster.nodes[1..] {
         node.restart();
     }
-    answers(&cluster.nodes[1], &["GET", "key"], "production");
+    cluster.nodes[1].wait_for_text(&["GET", "key"], "production");
 
     let ports = [free_port(), free_port(), free_port()];
     let start = |id: usize| {
@@ -114,9 +109,9 @@ fn a_copy_of_a_cluster_with_its_own_addresses_never_joins_the_original() {
         assert!(reply.starts_with("CLUSTERDOWN"), "{reply}");
     }
     let staging = [1, 2].map(start);
-    answers(&staging[0], &["GET", "key"], "production");
-    answers(&staging[0], &["FLUSHALL"], "OK");
-    answers(&cluster.nodes[2], &["GET", "key"], "production");
+    staging[0].wait_for_text(&["GET", "key"], "production");
+    staging[0].wait_for_text(&["FLUSHALL"], "OK");
+    cluster.nodes[2].wait_for_text(&["GET", "key"], "production");
 }
 
 #[test]
@@ -170,9 +165,7 @@ fn a_node_that_lost_its_disk_comes_back_with_its_own_configuration() {
     let remove: Vec<&str> = remove.split(' ').collect();
     assert_eq!(cluster.nodes[leader].client().text(&remove), "OK");
     let other = &cluster.nodes[(leader + 2) % 3];
-    until("the other node knows it", || {
-        (other.client().info("raft", "raft_voters") == "2").then_some(())
-    });
+    other.wait_for_voters(2);
 
     cluster.nodes[lost].start_again();
     let votes = |node: &Server| {
@@ -226,9 +219,7 @@ fn a_node_that_cannot_join_reports_why_at_once() {
     let secrets = secrets.display().to_string();
     let joining = ["--cluster-secret-file", &secrets, "--join", &through];
     let mut joined = Server::start(&dir.path().join("empty"), &joining);
-    until("it votes", || {
-        (member.client().info("raft", "raft_voters") == "2").then_some(())
-    });
+    member.wait_for_voters(2);
     joined.kill();
     refused("empty", &[], "cluster-secret is not set");
 }

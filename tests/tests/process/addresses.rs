@@ -16,9 +16,7 @@ fn grown(dir: &Path) -> Vec<Server> {
         Server::start(&dir.join(name), &options)
     };
     let (second, third) = (join("2"), join("3"));
-    until("three voters", || {
-        (first.client().info("raft", "raft_voters") == "3").then_some(())
-    });
+    first.wait_for_voters(3);
     vec![first, second, third]
 }
 

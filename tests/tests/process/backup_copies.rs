@@ -32,15 +32,12 @@ fn damage(file: impl AsRef<Path>) -> Vec<u8> {
 }
 
 fn adopt(node: &Server) {
-    until("the old series has been quiet", || {
-        (node.client().text(&["RAFT.BACKUP", "ADOPT"]) == "1").then_some(())
-    });
+    // This succeeds once the old series has been quiet.
+    node.wait_for_text(&["RAFT.BACKUP", "ADOPT"], "1");
 }
 
 fn set(node: &Server, key: &str) {
-    until("the write is acknowledged", || {
-        (node.client().text(&["SET", key, "value"]) == "OK").then_some(())
-    });
+    node.wait_for_text(&["SET", key, "value"], "OK");
 }
 
 /// Waits until the node has a backup in another series than `left`. Returns the name of that series.

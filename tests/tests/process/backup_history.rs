@@ -262,9 +262,7 @@ fn the_history_continues_when_a_node_moves_to_another_machine() {
     let through = format!("127.0.0.1:{}", old.port());
     let options = [&common[..], &["--join", &through]].concat();
     let new = Server::start(&dir.path().join("new"), &options);
-    until("the old node is removed", || {
-        (new.client().text(&["RAFT.NODE", "REMOVE", "1"]) == "OK").then_some(())
-    });
+    new.wait_for_text(&["RAFT.NODE", "REMOVE", "1"], "OK");
     wait_until_it_knows_the_series(&new);
     old.kill();
     back_up(&new);

@@ -32,9 +32,7 @@ pub(super) fn start(dir: &Path, url: &str) -> Server {
 }
 
 pub(super) fn wait_for(server: &Server, status: &str) {
-    until(status, || {
-        (server.client().info("persistence", "backup_status") == status).then_some(())
-    });
+    server.wait_for_info("persistence", "backup_status", status);
 }
 
 pub(super) fn files(dir: impl AsRef<Path>) -> Vec<PathBuf> {

@@ -8,9 +8,7 @@ use tests::process::{Cluster, Server, until};
 const ACCEPT: [&str; 2] = ["--accept-data-loss", "yes"];
 
 fn set(node: &Server, key: &str) {
-    until("the write is acknowledged", || {
-        (node.client().text(&["SET", key, "value"]) == "OK").then_some(())
-    });
+    node.wait_for_text(&["SET", key, "value"], "OK");
 }
 
 fn has(node: &Server, key: &str) -> bool {

@@ -45,9 +45,7 @@ fn assert_memory_returns(write: &str, start: &[&str]) {
         "4mb",
     ]);
     let client = &mut server.client();
-    until("the keys stay in memory", || {
-        (client.info("persistence", "memory_only_keys") == "memory").then_some(())
-    });
+    client.wait_for_info("persistence", "memory_only_keys", "memory");
     fragment(client, write);
     let digest = client.text(&["DEBUG", "DIGEST"]);
     let goal = number(client, "memory", "used_memory_rss") - (KEYS * VALUE_BYTES / 2) as f64;

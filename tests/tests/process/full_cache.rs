@@ -128,9 +128,7 @@ fn a_new_leader_counts_a_collection_that_it_had_dropped_and_that_keeps_changing(
     let cluster = Cluster::start(&Vec::from_iter(options.split(' ')));
     let leader = cluster.leader(None);
     let mut client = cluster.nodes[(leader + 1) % 3].client();
-    until("it is a cache", || {
-        (client.info("raft", "raft_is_cache") == "1").then_some(())
-    });
+    client.wait_for_info("raft", "raft_is_cache", "1");
     // Only a script can make a list larger than the limit.
     let script = "for n = 1, 8 do redis.call('RPUSH', 'list', ('x'):rep(2 ^ 20)) end \
         return redis.call('RPUSH', 'list', 'last')";

@@ -69,9 +69,7 @@ impl Nodes {
     /// Each node executes what it is sent, itself or by way of the leader.
     fn check_all(&self) {
         for server in &self.servers {
-            until("the node executes commands", || {
-                (server.client().text(&["SET", "key", "value"]) == "OK").then_some(())
-            });
+            server.wait_for_text(&["SET", "key", "value"], "OK");
         }
     }
 }

@@ -163,9 +163,7 @@ fn clients_are_told_of_an_import_and_it_is_done_once() {
     assert_eq!(client.text(&["CLIENT", "SETNAME", "patient"]), "OK");
     writer.write_all(&bytes[bytes.len() / 2..]).expect("read");
     drop(writer);
-    until("all keys are there", || {
-        (client.text(&["DBSIZE"]) == "30").then_some(())
-    });
+    client.wait_for_text(&["DBSIZE"], "30");
     drop(server);
 
     let file = written(dir.path().join("dump.rdb"), &rdb(3));

@@ -1,6 +1,6 @@
 //! `import-mode` and CLIENT IMPORT-SOURCE: a tool replays another server's writes, however late.
 
-use tests::process::{Client, Cluster, until};
+use tests::process::{Client, Cluster};
 
 fn expect(client: &mut Client, steps: &[(&str, &str)]) {
     for (command, reply) in steps {
@@ -37,9 +37,7 @@ fn late_writes_find_their_expired_keys_under_any_leader() {
     cluster.wait_until_all_have_everything();
     cluster.nodes[first].kill();
     let tool = &mut cluster.nodes[3 - first - cluster.leader(Some(first))].client();
-    until("the mode", || {
-        (tool.text(&["CLIENT", "IMPORT-SOURCE", "ON"]) == "OK").then_some(())
-    });
+    tool.wait_for_text(&["CLIENT", "IMPORT-SOURCE", "ON"], "OK");
     expect(
         tool,
         &[
@@ -49,7 +47,6 @@ fn late_writes_find_their_expired_keys_under_any_leader() {
             ("CONFIG SET import-mode no", "OK"),
         ],
     );
-    until("expiry goes on", || {
-        (tool.text(&["DBSIZE"]) == "1").then_some(())
-    });
+    // Expiry continues.
+    tool.wait_for_text(&["DBSIZE"], "1");
 }

@@ -12,9 +12,7 @@ use tests::process::{Client, Cluster, Proxies, Rule, Server, until};
 /// Waits until this many clients of all nodes are in the leader's queue.
 fn until_waiting(leader: &Server, clients: usize) {
     let mut leader = leader.client();
-    until("the queue has this length", || {
-        (leader.info("raft", "raft_waiting_clients") == clients.to_string()).then_some(())
-    });
+    leader.wait_for_info("raft", "raft_waiting_clients", &clients.to_string());
 }
 
 /// Workers at a node that have sent a command.
@@ -41,9 +39,8 @@ fn cluster() -> (Cluster, usize, usize) {
     let cluster = Cluster::start(&[]);
     // A cluster that has just been bootstrapped does not let clients block yet.
     let mut client = cluster.nodes[0].client();
-    until("clients may wait", || {
-        (client.text(&["BLPOP", "none", "0.001"]) == "(nil)").then_some(())
-    });
+    // This succeeds once clients may wait.
+    client.wait_for_text(&["BLPOP", "none", "0.001"], "(nil)");
     let leader = cluster.leader(None);
     (cluster, leader, (leader + 1) % 3)
 }
@@ -132,9 +129,7 @@ fn an_element_popped_for_a_disconnected_client_is_put_back() {
             drop(worker);
             assert_eq!(producer.text(push), "3");
             node.go_on();
-            until("the worker's node is done with it", || {
-                (watcher.info("clients", "blocked_clients") == "0").then_some(())
-            });
+            watcher.wait_for_info("clients", "blocked_clients", "0");
             assert_eq!(producer.lines(show).join(" "), expected, "{waits}");
             producer.text(&["DEL", "k"]);
         }

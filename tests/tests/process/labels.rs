@@ -70,9 +70,7 @@ pub(super) fn answers(client: &mut Client) -> [Vec<Frame>; 2] {
 
 pub(super) fn shard(client: &mut Client, order: &str, state: &str) {
     assert_eq!(call(client, &format!("RAFT.SHARD {order}")), "OK");
-    until(state, || {
-        (client.info("raft", "raft_sharding") == state).then_some(())
-    });
+    client.wait_for_info("raft", "raft_sharding", state);
 }
 
 fn assert_needs_permission(server: &Server) {

@@ -40,9 +40,7 @@ fn a_node_without_its_disk_refuses_to_vote_and_is_replaced() {
         &through,
     ];
     let new = Server::start(&dir.path().join("new"), &options);
-    until("the new node votes", || {
-        (new.client().info("raft", "raft_voters") == "3").then_some(())
-    });
+    new.wait_for_voters(3);
     for node in [&cluster.nodes[leader], &cluster.nodes[other], &new] {
         verdict.check(&mut node.client());
     }

@@ -207,9 +207,8 @@ fn a_full_store_refuses_growth_and_accepts_deletions() {
     );
     let deleted = each(&mut client, "DEL", KEYS / 2..next, &[]);
     assert!(!deleted.iter().any(Frame::is_error));
-    until("there is room", || {
-        (client.text(&["SET", "more", "1"]) == "OK").then_some(())
-    });
+    // This succeeds once there is room.
+    client.wait_for_text(&["SET", "more", "1"], "OK");
     write_until_full(&mut client);
     assert_eq!(client.text(&["FLUSHALL"]), "OK");
     write(&mut client, 0..1);
@@ -328,9 +327,8 @@ fn idle_nodes_with_data_beyond_memory_leave_their_disks_alone() {
 
     // Above the limit, with no key left that the policy may evict.
     ok(leader, "RAFT.CLUSTER SET maxdisk 4mb");
-    until("the keys with an expiry are evicted", || {
-        (client.text(&["DBSIZE"]) == "90").then_some(())
-    });
+    // The keys with an expiry are evicted.
+    client.wait_for_text(&["DBSIZE"], "90");
     assert!(say(leader, "SET more 1").starts_with(FULL));
     comes_to_rest(leader);
 }

@@ -24,12 +24,6 @@ fn id(node: &Server) -> String {
     node.client().info("raft", "raft_node_id")
 }
 
-fn wait_for_voters(node: &Server, voters: &str) {
-    until("the number of voters", || {
-        (node.client().info("raft", "raft_voters") == voters).then_some(())
-    });
-}
-
 fn wait_for_leader(nodes: &[&Server]) -> usize {
     until("a leader", || {
         nodes.iter().position(|node| {
@@ -54,7 +48,7 @@ fn a_single_node_becomes_a_cluster_under_load_and_survives_its_initial_member() 
     load.wait_for(300);
     let second = join(dir.path(), "second", &first);
     let third = join(dir.path(), "third", &second);
-    wait_for_voters(&first, "3");
+    first.wait_for_voters(3);
     load.wait_for(300);
     let verdict = load.stop(1);
     verdict.check_undisturbed();
@@ -68,10 +62,8 @@ fn a_single_node_becomes_a_cluster_under_load_and_survives_its_initial_member() 
     assert_eq!(client.text(&["SET", "after", "the founder"]), "OK");
     verdict.check(&mut third.client());
     first.restart();
-    until("the founder catches up", || {
-        (first.client().text(&["GET", "after"]) == "the founder").then_some(())
-    });
-    wait_for_voters(&first, "3");
+    first.wait_for_text(&["GET", "after"], "the founder");
+    first.wait_for_voters(3);
 }
 
 #[test]
@@ -80,14 +72,14 @@ fn a_node_is_removed_and_told_so_and_another_takes_its_place() {
     let first = initial_member(dir.path());
     let second = join(dir.path(), "second", &first);
     let third = join(dir.path(), "third", &first);
-    wait_for_voters(&first, "3");
+    first.wait_for_voters(3);
     let (second_id, third_id) = (id(&second), id(&third));
     assert_eq!((second_id.as_str(), third_id.as_str()), ("2", "3"));
     let load = Load::start(2, &[first.port(), second.port()], 2);
     load.wait_for(200);
     let mut client = second.client();
     assert_eq!(client.text(&["RAFT.NODE", "REMOVE", &third_id]), "OK");
-    wait_for_voters(&first, "2");
+    first.wait_for_voters(2);
     load.wait_for(200);
     // The removed node still runs: it disturbs nobody, and says what it is.
     let term = first.client().info("raft", "raft_term");
@@ -103,7 +95,7 @@ fn a_node_is_removed_and_told_so_and_another_takes_its_place() {
     assert_eq!(first.client().info("raft", "raft_term"), term);
     let fourth = join(dir.path(), "fourth", &first);
     assert_eq!(id(&fourth), "4", "ids are not given twice");
-    wait_for_voters(&first, "3");
+    first.wait_for_voters(3);
     load.wait_for(200);
     let verdict = load.stop(2);
     verdict.check_undisturbed();
@@ -118,7 +110,7 @@ fn leadership_is_handed_over_under_load() {
     let first = initial_member(dir.path());
     let second = join(dir.path(), "second", &first);
     let third = join(dir.path(), "third", &first);
-    wait_for_voters(&first, "3");
+    first.wait_for_voters(3);
     let nodes = [&first, &second, &third];
     let load = Load::start(3, &[first.port(), second.port(), third.port()], 3);
     for round in 0..6 {
@@ -134,9 +126,7 @@ fn leadership_is_handed_over_under_load() {
             id(nodes[leader]),
             id(to)
         );
-        until("its INFO says so", || {
-            (to.client().info("raft", "raft_role") == "leader").then_some(())
-        });
+        to.wait_for_info("raft", "raft_role", "leader");
     }
     let verdict = load.stop(3);
     verdict.check_undisturbed();
@@ -156,7 +146,7 @@ fn a_rolling_restart_makes_no_client_wait_for_an_election() {
     let first = initial_member(dir.path());
     let second = join(dir.path(), "second", &first);
     let third = join(dir.path(), "third", &first);
-    wait_for_voters(&first, "3");
+    first.wait_for_voters(3);
     let mut nodes = vec![first, second, third];
     let load = Load::start(3, &nodes.iter().map(Server::port).collect::<Vec<_>>(), 4);
     let elections = |nodes: &[Server]| -> u64 {
@@ -201,7 +191,7 @@ fn unsafe_or_invalid_membership_changes_are_refused() {
     assert!(text.contains("cluster-secret"), "{text}");
     let first = initial_member(dir.path());
     let mut second = join(dir.path(), "second", &first);
-    wait_for_voters(&first, "2");
+    first.wait_for_voters(2);
     let mut client = first.client();
     for (args, part) in [
         (["REMOVE", "7", ""], "not a member"),
@@ -217,7 +207,7 @@ fn unsafe_or_invalid_membership_changes_are_refused() {
     let text = error(&mut client, &["RAFT.NODE", "ADD", "0", &same]);
     assert!(text.contains("remove it first"), "{text}");
     let third = join(dir.path(), "third", &first);
-    wait_for_voters(&first, "3");
+    first.wait_for_voters(3);
     second.kill();
     until("the leader misses the second node", || {
         let peer = client.info("raft", "raft_peer1");
@@ -228,7 +218,7 @@ fn unsafe_or_invalid_membership_changes_are_refused() {
     assert!(text.contains("only 1 of them answer"), "{text}");
     // The one that is gone may go.
     assert_eq!(client.text(&["RAFT.NODE", "REMOVE", "2"]), "OK");
-    wait_for_voters(&first, "2");
+    first.wait_for_voters(2);
 }
 
 #[test]
@@ -237,11 +227,9 @@ fn the_node_that_the_operator_prefers_leads() {
     let first = initial_member(dir.path());
     let second = join(dir.path(), "second", &first);
     let third = join(dir.path(), "third", &first);
-    wait_for_voters(&first, "3");
+    first.wait_for_voters(3);
     let leads = |node: &Server| {
-        until("the preferred node leads", || {
-            (node.client().info("raft", "raft_role") == "leader").then_some(())
-        });
+        node.wait_for_info("raft", "raft_role", "leader");
     };
     for (node, priority) in [(&second, "60"), (&third, "70")] {
         let set = ["CONFIG", "SET", "leader-priority", priority];
@@ -267,7 +255,7 @@ fn a_cluster_describes_itself_as_redisraft_does() {
         assert!(text.contains(part), "{text}");
     }
     let second = join(dir.path(), "second", &first);
-    wait_for_voters(&first, "2");
+    first.wait_for_voters(2);
     let text = error(&mut client, &["RAFT.CLUSTER", "INIT"]);
     assert_eq!(text, "ERR Already cluster member");
     let address = format!("addr=127.0.0.1,port={}", second.port());
@@ -301,7 +289,7 @@ fn the_leader_is_removed_by_one_command() {
     let first = initial_member(dir.path());
     let second = join(dir.path(), "second", &first);
     let mut third = join(dir.path(), "third", &first);
-    wait_for_voters(&first, "3");
+    first.wait_for_voters(3);
     let load = Load::start(2, &[second.port()], 5);
     load.wait_for(100);
     let mut client = first.client();
@@ -356,7 +344,7 @@ fn the_leader_is_removed_by_one_command() {
     load.wait_for(100);
     let verdict = load.stop(5);
     verdict.check_undisturbed();
-    wait_for_voters(&second, "2");
+    second.wait_for_voters(2);
     verdict.check(&mut third.client());
     until("the status warns about two voters", || {
         let lines = second.client().lines(&["RAFT.INFO", "TEXT"]);
@@ -378,7 +366,7 @@ fn the_leader_is_removed_by_one_command() {
     };
     let other = if leader == "2" { &third } else { &second };
     assert_eq!(other.client().text(&["RAFT.NODE", "REMOVE", leader]), "OK");
-    wait_for_voters(other, "1");
+    other.wait_for_voters(1);
     verdict.check(&mut other.client());
 }
 
@@ -388,7 +376,7 @@ fn an_initial_member_that_lost_its_disk_does_not_serve_an_empty_cluster() {
     let mut first = initial_member(dir.path());
     let second = join(dir.path(), "second", &first);
     let third = join(dir.path(), "third", &second);
-    wait_for_voters(&first, "3");
+    first.wait_for_voters(3);
     let wrote = first.client().call(&["SET", "kept", "value"]);
     assert_eq!(wrote.expect("a reply").as_str(), Some("OK"));
 

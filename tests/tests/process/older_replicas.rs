@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use resp::Frame;
 use tempfile::TempDir;
-use tests::process::{Client, Server, until};
+use tests::process::{Client, Server};
 
 fn say(client: &mut Client, command: &str) -> Frame {
     client.call(&Vec::from_iter(command.split(' '))).unwrap()
@@ -15,17 +15,13 @@ fn start_linked() -> [(Server, Arc<TempDir>); 2] {
     let [primary, replica] = [(); 2].map(|()| Server::start_temporary(&[]));
     let copy = &mut replica.0.client();
     say(copy, &format!("REPLICAOF 127.0.0.1 {}", primary.0.port()));
-    until("the link is up", || {
-        (copy.info("replication", "master_link_status") == "up").then_some(())
-    });
+    copy.wait_for_info("replication", "master_link_status", "up");
     [primary, replica]
 }
 
 fn wait_for_replica(client: &mut Client, copy: &mut Client) {
     let written = client.text(&["INCR", "writes"]);
-    until("the replica has all writes", || {
-        (copy.text(&["GET", "writes"]) == written).then_some(())
-    });
+    copy.wait_for_text(&["GET", "writes"], &written);
 }
 
 #[test]

@@ -103,9 +103,7 @@ fn a_replica_gets_them_and_their_changes() {
     let ((primary, _dir), (replica, _other)) = (filled(&[]), start(&[]));
     let follow = |mark: &str| {
         say(&mut primary.client(), &format!("SET mark {mark}"));
-        until(mark, || {
-            (replica.client().text(&["GET", "mark"]) == mark).then_some(())
-        });
+        replica.wait_for_text(&["GET", "mark"], mark);
     };
     say(
         &mut replica.client(),
@@ -127,9 +125,7 @@ fn they_move_between_regions_and_survive_a_kill() {
     let ((plain, _dir), (mut sharded, _other)) =
         (filled(&[]), filled(&["--regions-per-node", "3"]));
     say(&mut sharded.client(), "RAFT.SHARD ON");
-    until("the moves", || {
-        (sharded.client().info("raft", "raft_sharding") == "balanced").then_some(())
-    });
+    sharded.wait_for_info("raft", "raft_sharding", "balanced");
     say(&mut sharded.client(), "RAFT.SNAPSHOT");
     for server in [&plain, &sharded] {
         add(server, "1001", "1050");

@@ -19,9 +19,7 @@ fn pause(node: &Server, mode: &str) {
 }
 
 fn unpause(node: &Server) {
-    until("the pause ends", || {
-        (node.client().text(&["CLIENT", "UNPAUSE"]) == "OK").then_some(())
-    });
+    node.wait_for_text(&["CLIENT", "UNPAUSE"], "OK");
 }
 
 /// Three nodes that have told each other their versions.
@@ -129,9 +127,7 @@ fn a_node_that_was_down_at_the_end_of_a_pause_takes_writes() {
     cluster.nodes[lost].kill();
     unpause(&cluster.nodes[leader]);
     cluster.nodes[lost].kill_and_restart();
-    until("it takes a write", || {
-        (cluster.nodes[lost].client().text(&["SET", "k", "1"]) == "OK").then_some(())
-    });
+    cluster.nodes[lost].wait_for_text(&["SET", "k", "1"], "OK");
 }
 
 /// From the log after a kill, and from a checkpoint after an orderly stop.

@@ -262,9 +262,7 @@ fn a_subscriber_may_send_while_messages_wait_for_it() {
     client.call(&["SUBSCRIBE", "news"]).expect("a reply");
     // A blocked client gets its messages from another writer.
     client.send(b"BLPOP jobs 0\r\n").expect("sent");
-    until("it is blocked", || {
-        (publisher.info("clients", "blocked_clients") == "1").then_some(())
-    });
+    publisher.wait_for_info("clients", "blocked_clients", "1");
     let message = "m".repeat(16 << 20);
     assert_eq!(publisher.text(&["PUBLISH", "news", &message]), "1");
     client.send(&echoes()).expect("the server reads on");

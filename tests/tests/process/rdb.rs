@@ -544,9 +544,7 @@ fn a_file_for_valkey_is_saved_and_replaced() {
         client.text(&["BGSAVE", "VALKEY"]),
         "Background saving started"
     );
-    until("it is saved", || {
-        (client.info("persistence", "rdb_bgsave_in_progress") == "0").then_some(())
-    });
+    client.wait_for_info("persistence", "rdb_bgsave_in_progress", "0");
     assert_is_for_valkey(&std::fs::read(&dump).expect("a file"));
     assert_eq!(client.text(&["SAVE"]), "OK");
     assert!(

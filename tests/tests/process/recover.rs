@@ -56,9 +56,7 @@ fn the_last_of_three_nodes_continues_alone_after_raft_recover() {
     let verdict = load.stop(1);
     second.kill();
     third.kill();
-    until("the leader steps down", || {
-        (client.info("raft", "raft_leader_id") == "0").then_some(())
-    });
+    client.wait_for_info("raft", "raft_leader_id", "0");
 
     let outlook = client.text(&["RAFT.RECOVER"]);
     for part in ["1 of 3 voters", "nodes 2, 3", "RAFT.RECOVER LOSE-WRITES"] {

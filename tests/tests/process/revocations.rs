@@ -265,9 +265,7 @@ fn revoked_users_get_nothing(fault: Fault) {
         .iter()
         .filter(|it| matches!(it.kind.state, State::Blocks(_)))
         .count();
-    until("the clients are blocked", || {
-        (node.client().info("clients", "blocked_clients") == blocked.to_string()).then_some(())
-    });
+    node.wait_for_info("clients", "blocked_clients", &blocked.to_string());
     // It follows the blocked commands to the leader.
     run(&mut node.client(), "", "SET marker 1");
 
@@ -349,9 +347,7 @@ fn a_revoked_wait_at_a_follower_ends_with_an_error_and_not_like_a_timeout() {
     for _ in 0..20 {
         run(&mut operator, "worker", GRANT);
         let mut worker = Connection::open("worker", &KINDS[0], node.port());
-        until("it waits", || {
-            (node.client().info("clients", "blocked_clients") == "1").then_some(())
-        });
+        node.wait_for_info("clients", "blocked_clients", "1");
         run(&mut operator, "worker", "ACL SETUSER USER reset");
         let reply = worker.client.reply().expect("a reply");
         assert!(reply.is_error(), "{reply:?}");

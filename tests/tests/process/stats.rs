@@ -189,9 +189,7 @@ fn xread_waits_for_a_last_entry() {
     let server = Server::start(dir.path(), &[]);
     let (mut reader, mut writer) = (server.client(), server.client());
     reader.send(b"XREAD BLOCK 0 STREAMS s +\r\n").expect("sent");
-    until("it waits", || {
-        (writer.info("raft", "raft_waiting_clients") == "1").then_some(())
-    });
+    writer.wait_for_info("raft", "raft_waiting_clients", "1");
     run(&mut writer, &["XADD s 1-0 f v"]);
     assert_eq!(flat(&reader.reply().expect("the entry")), "s 1-0 f v");
     assert_eq!(
@@ -217,8 +215,6 @@ fn keysizes_counts_keys_in_memory_and_on_disk() {
         );
         server.client().text(&["RAFT.SNAPSHOT"]);
         server.kill_and_restart();
-        until("the keys", || {
-            (server.client().text(&["DBSIZE"]) == "3003").then_some(())
-        });
+        server.wait_for_text(&["DBSIZE"], "3003");
     }
 }

@@ -10,9 +10,7 @@ use super::settings::{ok, restart, say, shows};
 /// Makes the user as which [`figures`] logs in.
 pub(super) fn add_watcher(node: &Server) {
     let user = ["ACL", "SETUSER", "watcher", "on", ">secret", "+@all"];
-    until("the user is made", || {
-        (node.client().text(&user) == "OK").then_some(())
-    });
+    node.wait_for_text(&user, "OK");
 }
 
 /// Restarts a node with a `metrics-port`, and answers that.

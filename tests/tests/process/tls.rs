@@ -195,9 +195,7 @@ fn nodes_join_and_replicate_over_tls() {
     };
     let second = join("second", &words);
     let third = join("third", &words);
-    until("three voters", || {
-        (first.client().info("raft", "raft_voters") == "3").then_some(())
-    });
+    first.wait_for_voters(3);
     let load = Load::start(2, &[second.port(), third.port()], 3);
     load.wait_for(300);
     let verdict = load.stop(3);
@@ -218,9 +216,7 @@ fn one_self_signed_certificate_serves_a_cluster_and_its_replica() {
     assert_eq!(source.client().text(&["SET", "key", "value"]), "OK");
     let mut client = cluster.nodes[0].client();
     assert_eq!(client.text(&["REPLICAOF", "127.0.0.1", &port]), "OK");
-    until("the key arrives", || {
-        (cluster.nodes[2].client().text(&["GET", "key"]) == "value").then_some(())
-    });
+    cluster.nodes[2].wait_for_text(&["GET", "key"], "value");
 }
 
 #[test]
@@ -296,9 +292,7 @@ fn a_node_joins_an_encrypted_cluster_and_gets_a_snapshot() {
         &dir.path().join("second"),
         &[&SECRET[..], &["--join", &through]].concat(),
     );
-    until("two voters", || {
-        (first.client().info("raft", "raft_voters") == "2").then_some(())
-    });
+    first.wait_for_voters(2);
     assert_eq!(second.client().text(&["APPEND", "key", "s"]), "6");
 }
 

@@ -149,9 +149,8 @@ fn a_read_that_has_waited_is_tracked_on_every_node() {
         let (mut cache, key) = (Cache::of(node), format!("k{nth}"));
         let read = format!("XREAD BLOCK 0 STREAMS {key} 0\r\n");
         cache.client.send(read.as_bytes()).expect("sent");
-        until("it has found nothing", || {
-            (node.client().info("stats", "tracking_total_keys") == "1").then_some(())
-        });
+        // The client has found nothing.
+        node.wait_for_info("stats", "tracking_total_keys", "1");
         writer.text(&["XADD", &key, "*", "f", "v"]);
         while let Frame::Push(_) = cache.client.reply().expect("a reply") {}
         // The first entry is reported before the next reply.

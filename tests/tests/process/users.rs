@@ -8,9 +8,7 @@ use tests::process::{Client, Cluster, Server, expect, say, until};
 
 fn login(node: &Server, user: &str) -> Client {
     let mut client = until("it listens", || Client::connect(node.port()).ok());
-    until("the user is known", || {
-        (client.text(&["AUTH", user, "secret"]) == "OK").then_some(())
-    });
+    client.wait_for_text(&["AUTH", user, "secret"], "OK");
     client
 }
 
@@ -105,9 +103,7 @@ fn connections_lose_their_rights_while_they_wait() {
     loses.call(&["SUBSCRIBE", "lost"]).expect("a reply");
     keeps.call(&["SUBSCRIBE", "kept"]).expect("a reply");
     waits.send(b"BLPOP jobs 0\r\n").expect("sent");
-    until("it waits", || {
-        (queues.info("clients", "blocked_clients") == "1").then_some(())
-    });
+    queues.wait_for_info("clients", "blocked_clients", "1");
     for (line, reply) in [
         ("MULTI", "OK"),
         ("INCR lost", "QUEUED"),
@@ -148,9 +144,7 @@ fn a_blocked_client_gets_nothing_that_is_written_after_it_has_lost_its_rights() 
         for waiter in &mut waiters {
             waiter.send(b"BLPOP jobs 0\r\n").expect("sent");
         }
-        until("all wait", || {
-            (node.client().info("clients", "blocked_clients") == WAITERS.to_string()).then_some(())
-        });
+        node.wait_for_info("clients", "blocked_clients", &WAITERS.to_string());
         operator
             .send(b"ACL SETUSER app resetkeys\r\nLPUSH jobs secret\r\n")
             .expect("sent");
@@ -249,9 +243,8 @@ fn an_unchanged_aclfile_leaves_the_replicated_users_alone() {
     // From the log, then from a checkpoint.
     for _ in 0..2 {
         restart(&mut server);
-        until("the log is replayed", || {
-            (say(&mut server.client(), "EXISTS absent") == "0").then_some(())
-        });
+        // This succeeds once the log is replayed.
+        server.wait_for_text(&["EXISTS", "absent"], "0");
         expect(&mut login(&server, "app"), "SET key value", "OK");
         server.client().call(&["RAFT.SNAPSHOT"]).expect("a reply");
     }
@@ -268,7 +261,6 @@ fn an_unchanged_aclfile_leaves_the_replicated_users_alone() {
     expect(&mut server.client(), "ACL SETUSER default -acl", "OK");
     server.add_options(&["--acl-replace", "open"]);
     restart(&mut server);
-    until("the users are replaced", || {
-        (say(&mut server.client(), "ACL WHOAMI") == "default").then_some(())
-    });
+    // The users are replaced.
+    server.wait_for_text(&["ACL", "WHOAMI"], "default");
 }

@@ -134,9 +134,7 @@ fn rules_that_forbid_commands_of_other_servers_are_kept() {
     let file = dir.path().join("users.acl").display().to_string();
     std::fs::write(&file, format!("user shop on nopass ~* {RULES}\n")).expect("written");
     let mut cluster = Cluster::start(&["--aclfile", &file]);
-    until("the change is made", || {
-        (say(&mut cluster.nodes[0].client(), "ACL SETUSER shop -zmove") == "OK").then_some(())
-    });
+    cluster.nodes[0].wait_for_text(&["ACL", "SETUSER", "shop", "-zmove"], "OK");
     let node = &mut cluster.nodes[1];
     node.kill_and_restart();
     until("the node has the stored rules", || {

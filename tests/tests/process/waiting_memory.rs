@@ -97,9 +97,7 @@ fn a_waiting_client_takes_little_memory() {
 fn a_waiting_client_takes_little_memory_in_a_sharded_cluster() {
     let cluster = Cluster::start(&["--sharding", "yes", "--regions-per-node", "1"]);
     for mut node in cluster.nodes.iter().map(|node| node.client()) {
-        until("the cluster is balanced", || {
-            (node.info("raft", "raft_sharding") == "balanced").then_some(())
-        });
+        node.wait_for_info("raft", "raft_sharding", "balanced");
     }
     check(&cluster, &COMMANDS);
 }

@@ -17,9 +17,7 @@ fn words(text: &str) -> Vec<&str> {
 
 /// Waits until the cluster is a cache, and writes the keys that have to stay.
 fn write_others(client: &mut Client) {
-    until("it is a cache", || {
-        (client.info("raft", "raft_is_cache") == "1").then_some(())
-    });
+    client.wait_for_info("raft", "raft_is_cache", "1");
     for nth in 0..OTHERS {
         let reply = client.text(&["SETEX", &format!("other:{nth}"), "9999", "value"]);
         assert_eq!(reply, "OK");
@@ -94,9 +92,8 @@ fn check_refusals(client: &mut Client) {
 fn check_eviction(client: &mut Client) {
     let script = "for n = 1, 20 do redis.call('RPUSH', KEYS[1], ('x'):rep(2 ^ 20)) end return 1";
     assert_eq!(client.text(&["EVAL", script, "1", "k"]), "1");
-    until("it is evicted", || {
-        (client.text(&["EXISTS", "k"]) == "0").then_some(())
-    });
+    // The key is evicted.
+    client.wait_for_text(&["EXISTS", "k"], "0");
     assert_others_stay(client);
 }
 
@@ -130,9 +127,7 @@ fn in_a_sharded_cache() {
     let client = &mut server.client();
     write_others(client);
     assert_eq!(client.text(&["RAFT.SHARD", "ON"]), "OK");
-    until("it is sharded", || {
-        (client.info("raft", "raft_sharding") == "balanced").then_some(())
-    });
+    client.wait_for_info("raft", "raft_sharding", "balanced");
     check_refusals(client);
     check_eviction(client);
     assert_eq!(client.text(&["RPUSH", "a", &"x".repeat(13 * MB)]), "1");

@@ -62,9 +62,7 @@ fn a_copy_executes_a_burst_of_large_writes_in_chunks() {
     let (mut there, mut here, port) = (primary.client(), copy.client(), primary.port().to_string());
     until_limited(&mut here);
     assert_eq!(here.text(&["REPLICAOF", "127.0.0.1", &port]), "OK");
-    until("the link", || {
-        (here.info("replication", "master_link_status") == "up").then_some(())
-    });
+    here.wait_for_info("replication", "master_link_status", "up");
     capped([&copy], || {
         // All of it waits in the copy's socket, and arrives at once.
         copy.signal(Signal::STOP);
@@ -72,9 +70,7 @@ fn a_copy_executes_a_burst_of_large_writes_in_chunks() {
             .run(&mut there);
         copy.signal(Signal::CONT);
         Works("SELECT 1").run(&mut here);
-        until("the last write", || {
-            (here.text(&["GET", "last"]) == "1").then_some(())
-        });
+        here.wait_for_text(&["GET", "last"], "1");
     });
     assert_eq!(
         [here.text(&["GET", "n"]), here.text(&["DBSIZE"])],
@@ -148,7 +144,5 @@ fn a_write_of_a_primary_beyond_the_limit_stops_the_link() {
     assert_eq!(here.text(&["DBSIZE"]), "5");
     Works("CONFIG SET command-max-memory 0").run(&mut here);
     assert_eq!(here.text(&follow), "OK");
-    until("the new copy", || {
-        (here.text(&["BF.CARD", "b"]) == "100").then_some(())
-    });
+    here.wait_for_text(&["BF.CARD", "b"], "100");
 }

@@ -1,6 +1,6 @@
 //! Entries that meet more data than memory holds.
 
-use tests::process::{Client, Cluster, Server, until, wait_for_equal_digests};
+use tests::process::{Client, Cluster, Server, wait_for_equal_digests};
 
 use super::Step::{Fails, Refused, Works};
 use super::{MEMORY, OPTIONS, capped, errors, until_limited};
@@ -201,9 +201,7 @@ fn many_pending_entries_go_in_a_transaction_across_regions() {
         &[OPTIONS, ["--sharding", "yes", "--regions-per-node", "2"]].concat(),
     );
     let client = &mut node.client();
-    until("two Regions", || {
-        (client.info("raft", "raft_sharding") == "balanced").then_some(())
-    });
+    client.wait_for_info("raft", "raft_sharding", "balanced");
     Works("XGROUP CREATE x g 0 MKSTREAM").run(client);
     for _ in 0..40 {
         Works("EVAL for~i=1,1e4~do~redis.call('xadd',KEYS[1],'*','f',i)~end 1 x").run(client);

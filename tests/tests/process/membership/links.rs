@@ -66,9 +66,7 @@ fn values_cross_the_network_in_clear_text_only_on_request() {
             ];
             ports.to_vec()
         });
-        until("the write", || {
-            (cluster.nodes[0].client().text(&["SET", "payment", VALUE]) == "OK").then_some(())
-        });
+        cluster.nodes[0].wait_for_text(&["SET", "payment", VALUE], "OK");
         cluster.wait_until_all_have_everything();
         assert_eq!(tap.has_seen(VALUE), !options.is_empty());
     }

@@ -94,9 +94,7 @@ fn all_regions_follow_words_new_fields_and_flushes() {
     });
     add_words(one);
     expect(one, &[("RAFT.SHARD ON", "OK")]);
-    until("balance", || {
-        (other.info("raft", "raft_sharding") == "balanced").then_some(())
-    });
+    other.wait_for_info("raft", "raft_sharding", "balanced");
     check_words(other);
     expect(
         one,
@@ -169,9 +167,7 @@ fn every_node_lists_the_aliases_of_an_index_with_and_without_sharding() {
     }
     clients.iter_mut().for_each(check_aliases);
     expect(&mut clients[0], &[("RAFT.SHARD ON", "OK")]);
-    until("balance", || {
-        (clients[1].info("raft", "raft_sharding") == "balanced").then_some(())
-    });
+    clients[1].wait_for_info("raft", "raft_sharding", "balanced");
     clients.iter_mut().for_each(check_aliases);
     expect(&mut clients[1], &[("FT.ALIASDEL a", "OK")]);
     call(&mut clients[2], "HELLO 3");
@@ -245,9 +241,7 @@ fn the_old_drop_deletes_keys_unless_it_is_told_not_to() {
 fn a_sharded_flush_that_is_cut_off_drops_the_index_only_with_the_last_keys() {
     let (_dir, mut server, mut client) = start(100, &["--regions-per-node", "3"]);
     expect(&mut client, &[("RAFT.SHARD ON", "OK")]);
-    until("balance", || {
-        (client.info("raft", "raft_sharding") == "balanced").then_some(())
-    });
+    client.wait_for_info("raft", "raft_sharding", "balanced");
     let mut flusher = server.client();
     flusher.send(b"FLUSHALL\r\n").expect("sent");
     let mut has_begun =

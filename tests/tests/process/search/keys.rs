@@ -70,9 +70,7 @@ fn documents_find_their_index_in_every_region_and_across_them() {
     let (_dir, _server, mut client) = start(8, &["--regions-per-node", "2"]);
     create(&mut client, "scored SCORE_FIELD __score SCHEMA n NUMERIC");
     expect(&mut client, &[("RAFT.SHARD ON", "OK")]);
-    until("the moves", || {
-        (client.info("raft", "raft_sharding") == "balanced").then_some(())
-    });
+    client.wait_for_info("raft", "raft_sharding", "balanced");
     let refusal = "ERR In a sharded cluster, this FT.ADD needs an index that was created with SCORE_FIELD __score";
     expect(
         &mut client,

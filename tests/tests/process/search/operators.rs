@@ -240,9 +240,7 @@ fn the_figures_of_an_index_are_real_and_at_the_positions_of_redis() {
 fn a_copy_continues_without_indexes_if_its_source_takes_no_second_connection() {
     let (_source_dir, source, mut there) = start(3, &[]);
     let (_dir, _copy, mut here) = start(0, &[]);
-    until("the source has one client", || {
-        (there.info("clients", "connected_clients") == "1").then_some(())
-    });
+    there.wait_for_info("clients", "connected_clients", "1");
     expect(&mut there, &[("CONFIG SET maxclients 2", "OK")]);
     expect(
         &mut here,

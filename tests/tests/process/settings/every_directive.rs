@@ -126,9 +126,7 @@ fn comes_to_have(node: &Server, expected: &Values) {
         let is_locked = client.call(&["GET", "key"]).ok()?.is_error();
         (is_locked && client.text(&["AUTH", PASSWORD]) == "OK").then_some(client)
     });
-    until("the backups work", || {
-        (client.info("persistence", "backup_status") == "ok").then_some(())
-    });
+    client.wait_for_info("persistence", "backup_status", "ok");
     let found = values(client);
     for (name, value) in expected {
         assert_eq!(&found[name], value, "{name} on port {}", node.port());

@@ -291,9 +291,7 @@ fn a_backup_of_one_sharded_node_restores_to_three_nodes_and_exports_to_one_file(
     old[0].stop();
     let has_all = |server: &Server| {
         let mut client = server.client();
-        until("all keys", || {
-            (say(&mut client, "DBSIZE") == "400").then_some(())
-        });
+        client.wait_for_text(&["DBSIZE"], "400");
         for at in 390..400 {
             assert_eq!(
                 say(&mut client, &format!("FCALL get 1 key:{at}")),
@@ -334,9 +332,7 @@ fn the_history_continues_when_a_sharded_node_moves_to_another_machine() {
         &dir.path().join("new"),
         &[&common[..], &["--join", &through]].concat(),
     );
-    until("the old node is removed", || {
-        (say(&mut new.client(), "RAFT.NODE REMOVE 1") == "OK").then_some(())
-    });
+    new.wait_for_text(&["RAFT.NODE", "REMOVE", "1"], "OK");
     until("the new node makes a backup", || {
         say(&mut new.client(), "RAFT.BACKUP")
             .ends_with('Z')
@@ -455,9 +451,7 @@ fn files_are_imported_and_keys_migrated_while_slots_move() {
     ]);
     let nodes = [Server::start(&dir.path().join("sharded"), &sharded)];
     let mut client = nodes[0].client();
-    until("the import", || {
-        (say(&mut client, "DBSIZE") == "3001").then_some(())
-    });
+    client.wait_for_text(&["DBSIZE"], "3001");
     until_all_say(&nodes, "balanced");
     fs::copy(&file, nodes[0].dir().join("in.rdb")).expect("copied");
     assert!(say(&mut client, "RAFT.IMPORT in.rdb").contains("there are keys already"));

@@ -213,9 +213,7 @@ fn waiting_clients_follow_their_slot_and_a_watch_does_not() {
     for ((worker, watcher), bystander) in workers.iter_mut().zip(&mut watchers).zip(&mut bystanders)
     {
         worker.send(b"BLPOP a 0\r\n").expect("sent");
-        until("it waits", || {
-            (watcher.info("clients", "blocked_clients") == "1").then_some(())
-        });
+        watcher.wait_for_info("clients", "blocked_clients", "1");
         expect(watcher, &[("WATCH {a}w", "OK")]);
         expect(bystander, &[("WATCH c", "OK")]);
     }

@@ -184,9 +184,8 @@ fn subscribers_miss_nothing_when_a_leader_dies_and_hear_nothing_old_on_its_node(
     publish();
     other.restart();
     // Without a leader's word a subscriber may be disconnected.
-    until("leaders", || {
-        (say(&mut other.client(), "DBSIZE") == "2").then_some(())
-    });
+    // This succeeds once the Regions have leaders.
+    other.wait_for_text(&["DBSIZE"], "2");
     let mut late = subscribe(other, "c");
     publish();
     say(&mut publisher, "PUBLISH c end");

@@ -164,9 +164,7 @@ fn a_full_node_refuses_writes_in_all_regions_until_any_has_room() {
         "OK"
     );
     // Data that exceeds the limit before would keep it a store.
-    until("it is a cache", || {
-        (client.info("raft", "raft_is_cache") == "1").then_some(())
-    });
+    client.wait_for_info("raft", "raft_is_cache", "1");
     // INFO reports the Root. A change of the catalog is acknowledged when the other Regions have all of it.
     assert_eq!(say(&mut client, "SCRIPT FLUSH"), "OK");
     assert_eq!(write(&mut client, "{b}", 4), 0);
@@ -230,9 +228,7 @@ fn keys_of_a_slot_that_transactions_keep_busy_expire_and_are_evicted() {
     shard(&nodes, "ON");
     while_slot_is_busy(&nodes[0], || {
         assert_eq!(say(&mut client, "SET {busy}brief v PX 1"), "OK");
-        until("the key expires", || {
-            (client.info("stats", "expired_keys") == "1").then_some(())
-        });
+        client.wait_for_info("stats", "expired_keys", "1");
         assert_eq!(write(&mut client, "{busy}", LIMIT_MB + 2), 0);
         until_within_limit(&mut client);
     });
@@ -251,9 +247,7 @@ fn change_sets_do_not_gather_in_the_log_of_a_memory_only_cache() {
     let cluster = Cluster::start(&options.concat());
     shard(&cluster.nodes, "ON");
     let mut client = cluster.nodes[0].client();
-    until("the keys are only in memory", || {
-        (client.info("persistence", "memory_only_keys") == "memory").then_some(())
-    });
+    client.wait_for_info("persistence", "memory_only_keys", "memory");
     let (keys, value) = (
         Vec::from_iter((0..KEYS_PER_MB).map(|it| it.to_string())),
         "x".repeat(VALUE_BYTES),
@@ -262,9 +256,7 @@ fn change_sets_do_not_gather_in_the_log_of_a_memory_only_cache() {
     let command = Vec::from_iter(["MSET"].into_iter().chain(pairs));
     let mut checkpoints = BTreeSet::new();
     let has_checkpoints = (0..MOST_WRITTEN_MB).any(|_| {
-        until("it writes", || {
-            (client.text(&command) == "OK").then_some(())
-        });
+        client.wait_for_text(&command, "OK");
         checkpoints.insert(client.info("raft", "raft_checkpoint_index"));
         checkpoints.len() > 4
     });

@@ -14,7 +14,7 @@ mod placement;
 mod stalls;
 mod transactions;
 
-use tests::process::{Server, say, until};
+use tests::process::{Server, say};
 
 /// Sends `RAFT.SHARD order` to the first node, and waits until all say that it is carried out.
 fn shard(nodes: &[Server], order: &str) {
@@ -27,8 +27,6 @@ fn shard(nodes: &[Server], order: &str) {
 
 fn until_all_say(nodes: &[Server], state: &str) {
     for mut client in nodes.iter().map(Server::client) {
-        until(state, || {
-            (client.info("raft", "raft_sharding") == state).then_some(())
-        });
+        client.wait_for_info("raft", "raft_sharding", state);
     }
 }

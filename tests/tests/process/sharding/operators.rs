@@ -168,9 +168,7 @@ fn every_node_knows_a_raft_shard_command_once_it_is_acknowledged() {
         (of_regions(client, "slots")[2] < 6_000).then_some(())
     });
     assert_eq!(say(client, "RAFT.CLUSTER SET regions-per-node 2"), "OK");
-    until("there are more Regions", || {
-        (client.info("raft", "raft_regions") == "6").then_some(())
-    });
+    client.wait_for_info("raft", "raft_regions", "6");
 }
 
 #[test]
@@ -193,9 +191,7 @@ fn impossible_raft_shard_commands_are_refused() {
         ),
         "OK"
     );
-    until("the replica follows", || {
-        (client.info("replication", "connected_slaves") == "1").then_some(())
-    });
+    client.wait_for_info("replication", "connected_slaves", "1");
     assert_has(
         &say(&mut replica.client(), "RAFT.SHARD ON"),
         "ERR the cluster is replicating from a Redis server",
@@ -205,9 +201,8 @@ fn impossible_raft_shard_commands_are_refused() {
         "ERR a Redis replica follows node 1",
     );
     drop(replica);
-    until("the replica is gone", || {
-        (say(client, "RAFT.SHARD ON") == "OK").then_some(())
-    });
+    // This succeeds once the replica is gone.
+    client.wait_for_text(&["RAFT.SHARD", "ON"], "OK");
 
     for (order, error) in [
         ("MOVE 16384 1", "give a slot"),
@@ -305,9 +300,7 @@ fn wait_counts_the_copies_of_all_regions() {
         [Frame::Integer(1), Frame::Integer(2)]
     );
     cluster.nodes[2].kill();
-    until("a write", || {
-        (say(client, "MSET a 1 b 2 c 3") == "OK").then_some(())
-    });
+    client.wait_for_text(&["MSET", "a", "1", "b", "2", "c", "3"], "OK");
     until("one copy is left", || {
         let copies = say(client, "WAIT 2 100");
         assert_ne!(copies, "2");

@@ -124,9 +124,7 @@ fn blocked_clients_get_each_element_once_and_in_the_order_of_their_keys() {
     );
 
     drop(block(&cluster.nodes[1], "BRPOP a b 0"));
-    until("it has left", || {
-        (cluster.nodes[1].client().info("clients", "blocked_clients") == "0").then_some(())
-    });
+    cluster.nodes[1].wait_for_info("clients", "blocked_clients", "0");
     expect(
         &mut pusher,
         &[

@@ -78,9 +78,8 @@ fn no_other_node_undoes_an_edit() {
     }
     let mut cluster =
         Cluster::start_with(&[], |at, _| vec!["--aclfile".to_owned(), files[at].clone()]);
-    until("the users are replicated", || {
-        (say(&mut cluster.nodes[0].client(), "ACL SAVE") == "OK").then_some(())
-    });
+    // This succeeds once the users are replicated.
+    cluster.nodes[0].wait_for_text(&["ACL", "SAVE"], "OK");
     for file in &files[..2] {
         write_users(file, &["late >1"]);
     }
@@ -160,9 +159,7 @@ fn a_deleted_user_gets_no_secret_from_a_node_that_has_missed_its_deletion() {
     let node = &mut cluster.nodes[2];
     node.start_again();
     let fired = &mut connect(node);
-    until("it knows the user", || {
-        (say(fired, "AUTH fired 1") == "OK").then_some(())
-    });
+    fired.wait_for_text(&["AUTH", "fired", "1"], "OK");
     let values = fired.lines(&["CONFIG", "GET", "*"]).concat();
     assert!(values.contains("maxmemory") && !values.contains("hidden"));
     for (command, error) in [

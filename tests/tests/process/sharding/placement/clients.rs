@@ -23,9 +23,7 @@ fn executes(client: &mut Client, key: &str) -> bool {
 
 fn until_waiting(cluster: &Placed, leader: u64) {
     let mut client = cluster.client(leader);
-    until("the client is in the leader's queue", || {
-        (client.info("clients", "total_blocking_keys") == "1").then_some(())
-    });
+    client.wait_for_info("clients", "total_blocking_keys", "1");
 }
 
 /// Waits until a Region's replicas watch `expected` keys in total.

@@ -86,9 +86,7 @@ impl Placed {
         let dir = tempfile::tempdir_in(&self.dir).expect("a directory").keep();
         let node = Server::start(&dir, &options);
         let mut client = node.client();
-        until("the node has joined", || {
-            (client.info("raft", "raft_role") == "follower").then_some(())
-        });
+        client.wait_for_info("raft", "raft_role", "follower");
         let id = client.info("raft", "raft_node_id").parse().expect("an id");
         self.nodes.insert(id, node);
         id

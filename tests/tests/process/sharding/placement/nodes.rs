@@ -126,9 +126,7 @@ fn a_region_without_a_majority_does_not_block_the_other_regions() {
         .nodes
         .retain(|id, _| [survivor, partner].contains(id));
     let mut observer = cluster.client(survivor);
-    until("the Root has no leader", || {
-        (observer.info("raft", "raft_leader_id") == "0").then_some(())
-    });
+    observer.wait_for_info("raft", "raft_leader_id", "0");
     until("their Region serves", &mut serves_in_part);
     cluster.node(partner).kill();
     until("nothing serves", || (!ask(port, "/readyz").0).then_some(()));
@@ -198,9 +196,7 @@ fn a_region_serves_while_the_root_has_no_majority() {
         node.kill();
     }
     let mut client = cluster.client(kept[0]);
-    until("the Root has no leader", || {
-        (client.info("raft", "raft_leader_id") == "0").then_some(())
-    });
+    client.wait_for_info("raft", "raft_leader_id", "0");
     // A process that starts has no lease on its users.
     cluster.node(kept[0]).kill();
     cluster.restart(kept[0]);

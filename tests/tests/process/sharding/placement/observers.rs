@@ -104,15 +104,11 @@ fn an_observer_with_the_highest_priority_comes_to_lead() {
     let cluster = start(&[]);
     let id = observer(&cluster);
     let mut client = cluster.client(id);
-    until("it knows that it observes", || {
-        (client.info("raft", "raft_is_voting") == "no").then_some(())
-    });
+    client.wait_for_info("raft", "raft_is_voting", "no");
     let refusal = say(&mut client, &format!("RAFT.TRANSFER_LEADER {id}"));
     assert!(refusal.contains("leader-priority"), "{refusal}");
     assert_eq!(say(&mut client, "CONFIG SET leader-priority 90"), "OK");
-    until("it leads", || {
-        (client.info("raft", "raft_role") == "leader").then_some(())
-    });
+    client.wait_for_info("raft", "raft_role", "leader");
     until_voters(&mut client, |voters| voters.len() == 3);
 }
 
@@ -127,9 +123,7 @@ fn an_observer_serves_its_regions_while_the_root_has_no_majority() {
     for voter in voters.iter().filter(|it| Some(*it) != kept) {
         cluster.node(*voter).kill();
     }
-    until("the Root has no leader", || {
-        (client.info("raft", "raft_leader_id") == "0").then_some(())
-    });
+    client.wait_for_info("raft", "raft_leader_id", "0");
     assert_eq!(say(&mut client, &format!("INCR {}", region.tag())), "1");
 }
 
@@ -154,9 +148,7 @@ fn without_sharding_all_nodes_vote_again_including_one_that_was_down() {
     let mut client = cluster.client(voter);
     cluster.node(id).kill();
     assert_eq!(say(&mut client, "RAFT.SHARD OFF"), "OK");
-    until("sharding is off", || {
-        (client.info("raft", "raft_sharding") == "off").then_some(())
-    });
+    client.wait_for_info("raft", "raft_sharding", "off");
     cluster.restart(id);
     until_voters(&mut client, |voters| voters.len() == 5);
 }

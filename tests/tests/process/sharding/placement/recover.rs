@@ -175,9 +175,7 @@ fn a_node_with_all_regions_continues_alone() {
     until_copied(&cluster, &before);
     cluster.nodes.retain(|id, _| *id == 1);
     let mut client = cluster.client(1);
-    until("it is recovered", || {
-        (say(&mut client, "RAFT.RECOVER LOSE-WRITES") == "OK").then_some(())
-    });
+    client.wait_for_text(&["RAFT.RECOVER", "LOSE-WRITES"], "OK");
     until("it is alone", || {
         let info = Client::connect(cluster.nodes[&1].port())
             .ok()?
@@ -236,12 +234,9 @@ fn a_region_that_is_lost_while_it_holds_slots_serves_them_after_its_recovery() {
         assert!(recover(client, region)[0].contains("only partly applied"));
     }
     for key in &keys {
-        until("the slot is released", || {
-            (client.text(&["GET", key]) == *key).then_some(())
-        });
+        // This succeeds once the slot is released.
+        client.wait_for_text(&["GET", key], key);
     }
-    until("a transaction commits", || {
-        (client.text(&["RENAME", &keys[0], &keys[1]]) == "OK").then_some(())
-    });
+    client.wait_for_text(&["RENAME", &keys[0], &keys[1]], "OK");
     assert_eq!(client.text(&["GET", &keys[1]]), keys[0]);
 }
