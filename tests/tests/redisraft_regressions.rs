@@ -278,8 +278,7 @@ fn total_loss_on_failover() {
 /// From the first connection that is accepted on, a read is right, or held, or refused: a key that is there is never nil.
 #[test]
 fn empty_reads_after_a_restart() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut alone = Server::start(dir.path(), &SMALL);
+    let (mut alone, _dir) = Server::start_temporary(&SMALL);
     let mut cluster = Cluster::start(&SMALL);
     for round in 0..3 {
         let text = format!("value {round}");

@@ -7,8 +7,7 @@ use tests::process::{Client, Load, Server, until};
 
 #[test]
 fn kill_at_any_moment_loses_nothing_that_was_acknowledged() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut server = Server::start(dir.path(), &["--checkpoint-size", "1mb"]);
+    let (mut server, _dir) = Server::start_temporary(&["--checkpoint-size", "1mb"]);
     let mut verdicts = Vec::new();
     for cycle in 0..20 {
         let load = Load::start(4, &[server.port()], cycle);
@@ -26,8 +25,7 @@ fn kill_at_any_moment_loses_nothing_that_was_acknowledged() {
 #[test]
 fn a_clean_shutdown_keeps_everything_with_every_appendfsync() {
     for appendfsync in ["always", "everysec", "no"] {
-        let dir = tempfile::tempdir().expect("a directory");
-        let mut server = Server::start(dir.path(), &["--appendfsync", appendfsync]);
+        let (mut server, _dir) = Server::start_temporary(&["--appendfsync", appendfsync]);
         let load = Load::start(2, &[server.port()], 1);
         load.wait_for(1000);
         let verdict = load.stop(1);
@@ -40,8 +38,7 @@ fn a_clean_shutdown_keeps_everything_with_every_appendfsync() {
 
 #[test]
 fn a_killed_server_with_everysec_keeps_writes_in_the_page_cache() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut server = Server::start(dir.path(), &["--appendfsync", "everysec"]);
+    let (mut server, _dir) = Server::start_temporary(&["--appendfsync", "everysec"]);
     let load = Load::start(2, &[server.port()], 2);
     load.wait_for(2000);
     server.kill();
@@ -52,8 +49,7 @@ fn a_killed_server_with_everysec_keeps_writes_in_the_page_cache() {
 
 #[test]
 fn every_database_expiry_and_large_value_survives() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut server = Server::start(dir.path(), &[]);
+    let (mut server, _dir) = Server::start_temporary(&[]);
     let large = "v".repeat(20 << 20);
     let long_key = "k".repeat(100_000);
     let mut client = server.client();
@@ -81,8 +77,7 @@ fn every_database_expiry_and_large_value_survives() {
 
 #[test]
 fn a_directory_belongs_to_one_process_and_one_node() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut server = Server::start(dir.path(), &[]);
+    let (mut server, dir) = Server::start_temporary(&[]);
     let said = Server::refused(dir.path(), &[]);
     assert!(said.contains("in use by another process"), "{said}");
     server.stop();
@@ -103,8 +98,7 @@ fn a_directory_belongs_to_one_process_and_one_node() {
 
 #[test]
 fn a_client_that_closes_its_side_gets_all_replies() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let mut client = server.client();
     let mut out = BytesMut::new();
     for number in 0..1000 {
@@ -125,8 +119,7 @@ fn a_client_that_closes_its_side_gets_all_replies() {
 
 #[test]
 fn waiting_clients_are_notified_of_a_shutdown() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut server = Server::start(dir.path(), &[]);
+    let (mut server, _dir) = Server::start_temporary(&[]);
     let load = Load::start(8, &[server.port()], 3);
     load.wait_for(500);
     server.stop();

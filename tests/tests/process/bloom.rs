@@ -55,8 +55,7 @@ fn fill(client: &mut Client) -> [&'static str; 3] {
 
 #[test]
 fn filters_are_saved_and_imported() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let source = Server::start(dir.path(), &DEBUG);
+    let (source, dir) = Server::start_temporary(&DEBUG);
     let keys = fill(&mut source.client());
     assert_eq!(say(&mut source.client(), "SAVE"), "OK");
     let file = dir.path().join("dump.rdb");

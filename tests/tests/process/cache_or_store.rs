@@ -192,8 +192,7 @@ fn after_noeviction_at_a_follower_no_restart_or_election_evicts() {
 
 #[test]
 fn the_restart_of_a_single_node_does_not_evict_what_config_set_has_kept() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut server = Server::start(dir.path(), &CACHE);
+    let (mut server, _dir) = Server::start_temporary(&CACHE);
     becomes_cache(&server, true);
     ok(&server, "CONFIG SET maxmemory-policy noeviction");
     becomes_cache(&server, false);
@@ -204,8 +203,7 @@ fn the_restart_of_a_single_node_does_not_evict_what_config_set_has_kept() {
 
 #[test]
 fn a_former_cache_is_a_store_until_the_operator_agrees() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &CACHE);
+    let (server, _dir) = Server::start_temporary(&CACHE);
     becomes_cache(&server, true);
     ok(&server, "RAFT.CLUSTER SET maxmemory-policy noeviction");
     becomes_cache(&server, false);
@@ -219,8 +217,7 @@ fn a_former_cache_is_a_store_until_the_operator_agrees() {
 
 #[test]
 fn the_marker_file_of_a_cache_counts_as_consent() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut server = Server::start(dir.path(), &[]);
+    let (mut server, dir) = Server::start_temporary(&[]);
     fill(&server);
     server.stop();
     restart(&mut server, &CACHE);

@@ -88,8 +88,7 @@ fn encoding(client: &mut Client) -> String {
 
 #[test]
 fn encodings_change_at_the_thresholds_that_config_set_gives() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &["--enable-debug-command", "yes"]);
+    let (server, _dir) = Server::start_temporary(&["--enable-debug-command", "yes"]);
     let mut client = server.client();
     for case in CASES {
         let (name, value) = case.directive;
@@ -114,8 +113,7 @@ fn encodings_change_at_the_thresholds_that_config_set_gives() {
 
 #[test]
 fn encodings_at_redis_own_thresholds() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let mut client = server.client();
     let members = |count: usize| (0..count).map(|n| format!(" m{n}")).collect::<String>();
     let pairs = |count: usize| (0..count).map(|n| format!(" {n} m{n}")).collect::<String>();
@@ -151,8 +149,7 @@ fn encodings_at_redis_own_thresholds() {
 
 #[test]
 fn debug_populates_and_reloads() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &["--enable-debug-command", "yes"]);
+    let (server, _dir) = Server::start_temporary(&["--enable-debug-command", "yes"]);
     let mut client = server.client();
     run(&mut client, "SET p:1 mine");
     run(&mut client, "DEBUG POPULATE 20000 p 12");
@@ -176,8 +173,7 @@ fn debug_populates_and_reloads() {
 /// Streams that differ in any one thing have different digests. Apart from times, a copy has the same digest.
 #[test]
 fn stream_digests_reflect_their_content() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &["--enable-debug-command", "yes"]);
+    let (server, _dir) = Server::start_temporary(&["--enable-debug-command", "yes"]);
     let mut client = server.client();
     let mut digests = Vec::new();
     for step in [
@@ -212,8 +208,7 @@ fn stream_digests_reflect_their_content() {
 /// `rdb_changes_since_last_save` counts changes until SAVE, whatever checkpoints do meanwhile.
 #[test]
 fn changes_are_counted_until_they_are_saved() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &["--enable-debug-command", "yes"]);
+    let (server, _dir) = Server::start_temporary(&["--enable-debug-command", "yes"]);
     let mut client = server.client();
     let changes = |client: &mut Client| client.info("persistence", "rdb_changes_since_last_save");
     run(&mut client, "SAVE");

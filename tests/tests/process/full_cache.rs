@@ -69,8 +69,7 @@ fn check_all_ways(client: &mut Client) {
 
 #[test]
 fn a_writer_that_keeps_adding_a_few_keys_with_an_expiry_gets_oom_near_the_limit() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let node = Server::start(dir.path(), &OPTIONS);
+    let (node, _dir) = Server::start_temporary(&OPTIONS);
     let (mut client, value) = (node.client(), "v".repeat(200));
     let is_refused = (0..200).any(|round| {
         let names: Vec<_> = (0..100)
@@ -99,8 +98,7 @@ fn a_writer_that_keeps_adding_a_few_keys_with_an_expiry_gets_oom_near_the_limit(
 
 #[test]
 fn a_write_can_use_memory_that_was_just_freed() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &OPTIONS);
+    let (server, _dir) = Server::start_temporary(&OPTIONS);
     let mut client = server.client();
     check_all_ways(&mut client);
     fill(&mut client);

@@ -204,8 +204,7 @@ fn stop_under_load(node: &mut Server, producer_port: u16) {
 
 #[test]
 fn an_orderly_stop_of_a_single_node_loses_no_job() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut node = Server::start(dir.path(), &[]);
+    let (mut node, _dir) = Server::start_temporary(&[]);
     let port = node.port();
     for _ in 0..3 {
         stop_under_load(&mut node, port);

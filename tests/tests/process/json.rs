@@ -110,8 +110,7 @@ fn documents_that_do_not_fit_in_memory_survive_the_leader() {
 
 #[test]
 fn indexes_and_queries_accept_filters_but_no_projections() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let client = &mut server.client();
     let mut say = |line: &str| {
         let reply = client.call(&Vec::from_iter(line.split('|')));

@@ -1,9 +1,6 @@
 //! Queries of time series by label, and rules whose keys are in different slots.
 
-use std::sync::Arc;
-
 use resp::Frame;
-use tempfile::TempDir;
 use tests::process::{Client, Cluster, Server, until};
 
 use crate::dialects::{call, show};
@@ -22,10 +19,6 @@ const QUERIES: [&str; 12] = [
     "TS.NRANGE 3 s10 s11 s10 1 +",
     "TS.NREVRANGE 3 s12 s13 s14 - + LATEST AGGREGATION first,last max avg 2",
 ];
-
-pub(super) fn start(options: &[&str]) -> (Server, Arc<TempDir>) {
-    Server::start_temporary(options)
-}
 
 /// Sends commands that are separated by semicolons as one pipeline. None may fail.
 pub(super) fn frames(client: &mut Client, commands: &str) -> Vec<Frame> {
@@ -91,7 +84,7 @@ fn assert_needs_permission(server: &Server) {
 
 #[test]
 fn a_restart_finds_the_labels_of_cold_keys_and_none_of_deleted_ones() {
-    let (mut server, _dir) = start(&[]);
+    let (mut server, _dir) = Server::start_temporary(&[]);
     let client = &mut server.client();
     last(
         client,
@@ -154,7 +147,7 @@ fn transactions_and_scripts_see_their_own_series_on_all_replicas() {
 
 #[test]
 fn sharding_and_moves_change_no_answer() {
-    let (server, _dir) = start(&["--regions-per-node", "3"]);
+    let (server, _dir) = Server::start_temporary(&["--regions-per-node", "3"]);
     let client = &mut server.client();
     fill(client);
     let before = answers(client);
@@ -177,7 +170,7 @@ fn sharding_and_moves_change_no_answer() {
 
 #[test]
 fn a_rule_works_across_regions() {
-    let servers = [(); 2].map(|()| start(&["--regions-per-node", "3"]));
+    let servers = [(); 2].map(|()| Server::start_temporary(&["--regions-per-node", "3"]));
     let [plain, sharded] = &mut servers.each_ref().map(|it| it.0.client());
     for client in [&mut *plain, sharded] {
         last(
@@ -228,7 +221,7 @@ fn add_long_labels(client: &mut Client) -> Option<String> {
 
 #[test]
 fn a_store_refuses_labels_beyond_half_of_its_memory() {
-    let (server, _dir) = start(&["--maxmemory", "8mb"]);
+    let (server, _dir) = Server::start_temporary(&["--maxmemory", "8mb"]);
     let client = &mut server.client();
     assert!(add_long_labels(client).is_some_and(|it| it.starts_with("OOM")));
     for command in [
@@ -255,7 +248,7 @@ fn a_store_refuses_labels_beyond_half_of_its_memory() {
 
 #[test]
 fn a_cache_on_disk_evicts_series_for_their_labels() {
-    let (server, _dir) = start(&[
+    let (server, _dir) = Server::start_temporary(&[
         "--maxmemory",
         "8mb",
         "--maxdisk",
@@ -276,7 +269,8 @@ fn a_cache_on_disk_evicts_series_for_their_labels() {
 /// Each query needs most of `command-max-memory`, so they take turns. The others wait, and then run on a new read snapshot.
 #[test]
 fn long_queries_that_share_the_memory_are_all_answered() {
-    let (server, _dir) = start(&["--command-max-memory", "16mb", "--regions-per-node", "2"]);
+    let (server, _dir) =
+        Server::start_temporary(&["--command-max-memory", "16mb", "--regions-per-node", "2"]);
     let client = &mut server.client();
     let add = |n| format!("TS.ADD s{n} 0 1 LABELS kind wide;TS.ADD s{n} 999 1;");
     frames(client, &(String::from_iter((0..60).map(add)) + "PING"));

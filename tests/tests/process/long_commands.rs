@@ -66,8 +66,7 @@ fn value_of<'f>(pairs: &'f [Frame], field: &str) -> Option<&'f str> {
 
 #[test]
 fn a_long_read_sees_one_moment() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let mut client = server.client();
     fill(&mut client, "HSET", "hash", true);
     let writes: [&[&str]; 3] = [
@@ -97,8 +96,7 @@ fn a_long_read_sees_one_moment() {
 
 #[test]
 fn a_long_sort_sees_the_keys_of_its_patterns_at_one_moment() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let mut client = server.client();
     fill(&mut client, "SADD", "set", false);
     // The first and the last member as texts: their keys are read far apart.
@@ -129,8 +127,7 @@ fn a_long_sort_sees_the_keys_of_its_patterns_at_one_moment() {
 
 #[test]
 fn a_long_read_counts_once_and_keeps_its_place_in_a_pipeline() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let mut client = server.client();
     fill(&mut client, "SADD", "set", false);
     assert_eq!(client.text(&["CONFIG", "RESETSTAT"]), "OK");

@@ -170,8 +170,7 @@ fn the_limit_of_a_running_cache_can_be_set_raised_lowered_and_unset() {
 
 #[test]
 fn keys_in_use_outlive_a_limit_that_is_much_higher_and_then_much_lower() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     ok(
         &server,
         "RAFT.CLUSTER SET maxmemory 64mb maxdisk 8mb maxmemory-policy allkeys-lru",
@@ -240,8 +239,7 @@ fn one_node_with_maxdisk_does_not_make_a_store_a_cache() {
 
 #[test]
 fn a_store_above_the_limit_is_cut_down_only_with_consent() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut server = Server::start(dir.path(), &[]);
+    let (mut server, _dir) = Server::start_temporary(&[]);
     write(&mut server.client(), 0..2 * KEYS);
     ok(&server, &format!("RAFT.CLUSTER SET {CACHE}"));
     for _ in 0..2 {
@@ -263,11 +261,8 @@ fn writes_continue_while_a_cache_is_cut_down() {
     const FILL: &str =
         "for n = 1, 10000 do redis.call('SET', ARGV[1] .. n, string.rep('v', 200), 'EX', 9999) end";
     for policy in ["allkeys-lru", "volatile-ttl"] {
-        let dir = tempfile::tempdir().expect("a directory");
-        let server = Server::start(
-            dir.path(),
-            &["--maxdisk", "99mb", "--maxmemory-policy", policy],
-        );
+        let (server, _dir) =
+            Server::start_temporary(&["--maxdisk", "99mb", "--maxmemory-policy", policy]);
         shows(&server, "INFO raft", "raft_is_cache:1");
         let mut client = server.client();
         for prefix in ["a", "b", "c"] {

@@ -55,12 +55,8 @@ fn add(server: &Server, first: &str, last: &str) {
     assert_eq!(server.client().text(&script), "added");
 }
 
-fn start(options: &[&str]) -> (Server, Arc<TempDir>) {
-    Server::start_temporary(options)
-}
-
 fn filled(options: &[&str]) -> (Server, Arc<TempDir>) {
-    let (server, dir) = start(options);
+    let (server, dir) = Server::start_temporary(options);
     for command in CREATE {
         say(&mut server.client(), command);
     }
@@ -91,7 +87,7 @@ fn assert_goes_on_alike(copy: &Server, original: &Server) {
 fn they_are_saved_and_imported() {
     let (source, dir) = filled(&[]);
     say(&mut source.client(), "SAVE");
-    let (copy, _dir) = start(&[
+    let (copy, _dir) = Server::start_temporary(&[
         "--import",
         &dir.path().join("dump.rdb").display().to_string(),
     ]);
@@ -100,7 +96,7 @@ fn they_are_saved_and_imported() {
 
 #[test]
 fn a_replica_gets_them_and_their_changes() {
-    let ((primary, _dir), (replica, _other)) = (filled(&[]), start(&[]));
+    let ((primary, _dir), (replica, _other)) = (filled(&[]), Server::start_temporary(&[]));
     let follow = |mark: &str| {
         say(&mut primary.client(), &format!("SET mark {mark}"));
         replica.wait_for_text(&["GET", "mark"], mark);
@@ -145,7 +141,7 @@ fn a_backup_restores_them() {
     until("a backup", || {
         (source.client().info("persistence", "backup_last_time") != "0").then_some(())
     });
-    let (restored, _other) = start(&["--restore", &url]);
+    let (restored, _other) = Server::start_temporary(&["--restore", &url]);
     assert_goes_on_alike(&restored, &source);
 }
 
@@ -179,7 +175,7 @@ fn a_cache_evicts_them_from_memory_and_from_disk() {
 
 #[test]
 fn many_changes_of_an_array_need_no_more_memory_than_all_its_leaves() {
-    let (server, _dir) = start(&["--command-max-memory", "8mb"]);
+    let (server, _dir) = Server::start_temporary(&["--command-max-memory", "8mb"]);
     let client = &mut server.client();
     say(client, &format!("ARINSERT a{}", " x".repeat(1000)));
     let changes = format!("ARMSET a{} 1000 z", " 0 y".repeat(20_000));

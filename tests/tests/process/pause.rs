@@ -133,8 +133,7 @@ fn a_node_that_was_down_at_the_end_of_a_pause_takes_writes() {
 /// From the log after a kill, and from a checkpoint after an orderly stop.
 #[test]
 fn a_single_node_keeps_its_pause_and_lets_it_be_ended_after_a_restart() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut node = Server::start(dir.path(), &[]);
+    let (mut node, _dir) = Server::start_temporary(&[]);
     assert_eq!(node.client().text(&["SET", "k", "7"]), "OK");
     pause(&node, "ALL");
     let error = node.client().text(&["NOSUCH"]);
@@ -153,8 +152,7 @@ fn a_single_node_keeps_its_pause_and_lets_it_be_ended_after_a_restart() {
 
 #[test]
 fn a_joining_node_accepts_no_writes_until_the_join_ends() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let node = Server::start(dir.path(), &["--cluster-secret", "only for this test"]);
+    let (node, _dir) = Server::start_temporary(&["--cluster-secret", "only for this test"]);
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let there = silent.local_addr().expect("an address");
     let mut joining = node.client();

@@ -53,8 +53,7 @@ fn kinds(client: &mut Client, lines: &[&str]) -> Vec<String> {
 
 #[test]
 fn each_call_of_a_repeated_command_is_checked() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let mut client = server.client();
     client.text(&["ACL", "SETUSER", "app", "on", ">pw", "~a*", "+@all"]);
     client.text(&["AUTH", "app", "pw"]);
@@ -69,8 +68,7 @@ fn each_call_of_a_repeated_command_is_checked() {
 
 #[test]
 fn the_old_name_of_a_renamed_command_does_not_follow_its_new_one() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &["--rename-command", "set", "put"]);
+    let (server, _dir) = Server::start_temporary(&["--rename-command", "set", "put"]);
     let lines = ["put a 1", "put a 2", "set a 3", "put a 4"];
     let replies = kinds(&mut server.client(), &lines);
     assert_eq!(replies, ["ok", "ok", "ERR", "ok"]);
@@ -78,8 +76,7 @@ fn the_old_name_of_a_renamed_command_does_not_follow_its_new_one() {
 
 #[test]
 fn no_op_pipelines_bypass_the_log_again_after_a_real_write() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &["--slowlog-log-slower-than", "0"]);
+    let (server, _dir) = Server::start_temporary(&["--slowlog-log-slower-than", "0"]);
     let mut client = server.client();
     // The indexes in INFO may lag behind a reply. The slow log has stages for each command that was in an entry.
     let mut is_logged = || {
@@ -173,8 +170,7 @@ fn commands_transactions_and_messages_share_an_entry_and_keep_their_replies() {
 
 #[test]
 fn a_message_keeps_its_place_among_keyspace_events_and_the_messages_of_scripts() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let script = "EVAL \"redis.call('SET', KEYS[1], 1) redis.call('PUBLISH', 'c', 'b')\" 1 b";
     let transaction = format!("MULTI\r\n{script}\r\nEXEC");
     for (events, last) in [("", script), ("", &transaction), ("E$", "SET b 1")] {
@@ -200,8 +196,7 @@ fn a_message_keeps_its_place_among_keyspace_events_and_the_messages_of_scripts()
 
 #[test]
 fn waiting_requests_are_counted_and_all_are_answered() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let (mut judge, mut client) = (server.client(), server.client());
     let (id, pipeline) = (client.text(&["CLIENT", "ID"]), echoes());
     client.send(&pipeline).expect("the server reads on");
@@ -219,8 +214,7 @@ fn waiting_requests_are_counted_and_all_are_answered() {
 
 #[test]
 fn a_client_that_closes_its_sending_half_gets_all_replies() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let mut client = server.client();
     client.send(&echoes()).expect("the server reads on");
     client.stream().shutdown(Shutdown::Write).expect("open");

@@ -358,8 +358,7 @@ fn a_running_server_imports_files_from_its_directory() {
 
 #[test]
 fn a_large_value_does_not_replace_a_key_that_appears_during_the_import() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, dir) = Server::start_temporary(&[]);
     let mut client = server.client();
     // In place of a client, the file itself creates the key first: as a set, and then as a string of 2 MB.
     let (set, string) = (b"\x02\x01k\x01\x01a", b"\x00\x01k\x80\x00\x20\x00\x00");
@@ -373,8 +372,7 @@ fn a_large_value_does_not_replace_a_key_that_appears_during_the_import() {
 
 #[test]
 fn bgsave_runs_in_the_background_and_reports_when_it_is_done() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &["--dbfilename", "backup.rdb"]);
+    let (server, dir) = Server::start_temporary(&["--dbfilename", "backup.rdb"]);
     let mut client = server.client();
     run(&mut client, &["SET", "k", "v"]);
     let reply = run(&mut client, &["BGSAVE", "SCHEDULE"]);
@@ -442,8 +440,7 @@ fn assert_is_for_valkey(file: &[u8]) {
 
 #[test]
 fn each_replica_gets_fields_that_expire_in_its_own_format() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     assert!(sync(&server, Some("9.1.0")).0.starts_with(b"REDIS0010"));
     add_expiring_hash(&mut server.client());
     assert!(sync(&server, None).0.starts_with(b"REDIS0012"));
@@ -507,8 +504,7 @@ fn the_stream_has_no_payload_that_only_redis_or_only_valkey_reads() {
 /// Redis 8.8 makes neither change by itself.
 #[test]
 fn a_replica_is_sent_the_changes_that_xsetid_and_delref_make_to_groups() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &["--repl-ping-replica-period", "3600"]);
+    let (server, _dir) = Server::start_temporary(&["--repl-ping-replica-period", "3600"]);
     let (_, mut stream) = sync(&server, None);
     let mut client = server.client();
     for command in [
@@ -536,8 +532,7 @@ fn a_replica_is_sent_the_changes_that_xsetid_and_delref_make_to_groups() {
 
 #[test]
 fn a_file_for_valkey_is_saved_and_replaced() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, dir) = Server::start_temporary(&[]);
     let (client, dump) = (&mut server.client(), dir.path().join("dump.rdb"));
     add_expiring_hash(client);
     assert_eq!(

@@ -9,8 +9,7 @@ const MB: usize = 1 << 20;
 #[test]
 fn many_large_writers_take_less_memory_than_their_requests() {
     const WRITERS: usize = 200;
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &["--maxmemory", "64mb"]);
+    let (server, _dir) = Server::start_temporary(&["--maxmemory", "64mb"]);
     let set = format!(
         "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${MB}\r\n{}\r\n",
         "v".repeat(MB)
@@ -40,8 +39,7 @@ fn many_large_writers_take_less_memory_than_their_requests() {
 
 #[test]
 fn stalled_blocked_or_unreading_clients_reserve_no_memory() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &["--maxmemory", "64mb"]);
+    let (server, _dir) = Server::start_temporary(&["--maxmemory", "64mb"]);
     let large = "v".repeat(2 * MB);
     let bulk = format!("${}\r\n{large}\r\n", large.len());
     let key = format!("$32768\r\n{}\r\n", "k".repeat(32768));

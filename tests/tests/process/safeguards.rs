@@ -1,7 +1,5 @@
 //! Directives of Redis that protect something take effect or are refused, and Sentinels of Redis do not decide about a copy.
 
-use std::sync::Arc;
-
 use tests::process::{Client, Cluster, Server, free_port, say, until};
 
 #[track_caller]
@@ -14,15 +12,12 @@ fn becomes(client: &mut Client, line: &str, part: &str) {
     until(line, || say(client, line).contains(part).then_some(()));
 }
 
-fn single(options: &[&str]) -> (Server, Arc<tempfile::TempDir>) {
-    Server::start_temporary(options)
-}
-
 const WRITING_SCRIPT: &str = "EVAL return(redis.call('del','key')) 0";
 
 #[test]
 fn a_single_node_with_min_replicas_writes_only_while_it_has_a_replica() {
-    let ((server, _dir), (mut copy, _other)) = (single(&[]), single(&[]));
+    let ((server, _dir), (mut copy, _other)) =
+        (Server::start_temporary(&[]), Server::start_temporary(&[]));
     let (client, queuing) = (&mut server.client(), &mut server.client());
     expect(client, "SET key 1", "OK");
     expect(queuing, "MULTI", "OK");
@@ -141,8 +136,10 @@ fn a_leader_with_replica_priority_zero_is_reported() {
 
 #[test]
 fn a_copy_obeys_replica_serve_stale_data_no() {
-    let ((mut source, _dir), (copy, _other)) =
-        (single(&[]), single(&["--replica-serve-stale-data", "no"]));
+    let ((mut source, _dir), (copy, _other)) = (
+        Server::start_temporary(&[]),
+        Server::start_temporary(&["--replica-serve-stale-data", "no"]),
+    );
     let (client, queuing) = (&mut copy.client(), &mut copy.client());
     expect(client, "SET key former", "OK");
     expect(
@@ -177,7 +174,10 @@ fn a_copy_obeys_replica_serve_stale_data_no() {
 
 #[test]
 fn a_sentinel_neither_ends_a_copy_nor_begins_it_again() {
-    let ((source, _dir), (copy, _other)) = (single(&[]), single(&["--replica-priority", "1"]));
+    let ((source, _dir), (copy, _other)) = (
+        Server::start_temporary(&[]),
+        Server::start_temporary(&["--replica-priority", "1"]),
+    );
     let (operator, sentinel) = (&mut copy.client(), &mut copy.client());
     let follow = format!("SLAVEOF 127.0.0.1 {}", source.port());
     expect(sentinel, "CLIENT SETNAME sentinel-0a1b2c3d-cmd", "OK");
@@ -215,7 +215,7 @@ fn each_unsupported_safeguard_gets_its_own_warning() {
         ["--cluster-allow-pubsubshard-when-down", "no"],
     ];
     let logfile = ["--logfile", log.to_str().expect("UTF-8")];
-    let (server, _dir) = single(&[unmet.as_flattened(), &logfile].concat());
+    let (server, _dir) = Server::start_temporary(&[unmet.as_flattened(), &logfile].concat());
     let logged = std::fs::read_to_string(&log).expect("the log");
     for [name, _] in unmet {
         assert!(

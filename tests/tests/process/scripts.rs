@@ -202,8 +202,7 @@ fn memory(client: &mut Client, field: &str) -> u64 {
 
 #[test]
 fn compiled_code_is_counted_and_evicted() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &["--maxmemory", "64mb"]);
+    let (server, _dir) = Server::start_temporary(&["--maxmemory", "64mb"]);
     let mut client = server.client();
     // Each library takes over 2 MB once it is loaded, and the cache has 16 MB.
     for number in 0..16 {

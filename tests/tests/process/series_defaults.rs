@@ -1,8 +1,8 @@
 //! The directives `ts-*` reach all replicas through the log.
 
-use tests::process::{Client, Cluster, until};
+use tests::process::{Client, Cluster, Server, until};
 
-use super::labels::{frames, last, shard, start};
+use super::labels::{frames, last, shard};
 use super::settings::{PATIENT, gets, lead, ok, restart};
 use crate::dialects::call;
 
@@ -72,8 +72,12 @@ fn replicas_follow_the_leader_of_each_entry() {
 
 #[test]
 fn regions_and_a_replica_with_other_directives_get_the_same_series() {
-    let ((plain, _one), (replica, _two)) = (start(&DIRECTIVES), start(&[]));
-    let (sharded, _three) = start(&[&DIRECTIVES[..], &["--regions-per-node", "3"]].concat());
+    let ((plain, _one), (replica, _two)) = (
+        Server::start_temporary(&DIRECTIVES),
+        Server::start_temporary(&[]),
+    );
+    let (sharded, _three) =
+        Server::start_temporary(&[&DIRECTIVES[..], &["--regions-per-node", "3"]].concat());
     let follow = |mark: &str| {
         ok(&plain, &format!("SET mark {mark}"));
         until(mark, || {
@@ -100,7 +104,8 @@ fn regions_and_a_replica_with_other_directives_get_the_same_series() {
 
 #[test]
 fn with_cluster_enabled_a_new_series_needs_a_hash_tag() {
-    let (server, _dir) = start(&[&DIRECTIVES[..], &["--cluster-enabled", "yes"]].concat());
+    let (server, _dir) =
+        Server::start_temporary(&[&DIRECTIVES[..], &["--cluster-enabled", "yes"]].concat());
     let client = &mut server.client();
     last(client, "TS.ADD a 1 1; FLUSHALL");
     assert!(

@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use tests::process::{Client, Cluster, Server, until};
 
 use crate::dialects::{call, show};
-use crate::labels::{last, shard, start};
+use crate::labels::{last, shard};
 
 /// How many clients of all nodes wait in the queues of a node.
 fn waiting(leader: &Server) -> usize {
@@ -76,7 +76,7 @@ fn a_wait_that_ends_early_returns_the_samples_so_far() {
 
 #[test]
 fn the_end_of_a_series_ends_the_wait() {
-    let (server, _dir) = start(&[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let client = &mut server.client();
     for (before, after, expected) in [
         ("TS.ADD t 1 1", "DEL t", "[]"),
@@ -107,7 +107,7 @@ fn the_end_of_a_series_ends_the_wait() {
 
 #[test]
 fn a_transaction_or_script_reads_but_never_waits() {
-    let (server, _dir) = start(&[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let client = &mut server.client();
     let commands = "MULTI; TS.ADD t 1 1; TS.READ t + BLOCK 0 1; TS.READ t $ BLOCK 0 1; EXEC";
     let replies = last(client, commands);
@@ -171,7 +171,7 @@ fn a_failover_keeps_the_position_and_reveals_a_deletion() {
 
 #[test]
 fn readers_follow_their_series_to_other_regions() {
-    let (server, _dir) = start(&["--regions-per-node", "3"]);
+    let (server, _dir) = Server::start_temporary(&["--regions-per-node", "3"]);
     let client = &mut server.client();
     let mut readers = Vec::from_iter((0..12).map(|n| {
         last(client, &format!("TS.CREATE s{n}; TS.CREATE sum{n}"));
@@ -193,7 +193,7 @@ fn readers_follow_their_series_to_other_regions() {
 
 #[test]
 fn a_reader_waits_for_a_series_on_disk() {
-    let (mut server, _dir) = start(&[]);
+    let (mut server, _dir) = Server::start_temporary(&[]);
     let samples = String::from_iter((0..2000).map(|time| format!(" t {time} 1")));
     let commands = format!("TS.CREATE t CHUNK_SIZE 48; TS.MADD{samples}; RAFT.SNAPSHOT");
     last(&mut server.client(), &commands);

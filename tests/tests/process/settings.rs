@@ -110,8 +110,7 @@ fn a_setting_reaches_nodes_that_run_restart_and_join() {
 
 #[test]
 fn a_single_node_forgets_config_set_unless_the_directive_is_set_for_the_cluster() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut server = Server::start(dir.path(), &["--maxmemory-samples", "1"]);
+    let (mut server, _dir) = Server::start_temporary(&["--maxmemory-samples", "1"]);
     let samples = |server: &Server| value(server, "maxmemory-samples");
     ok(&server, "CONFIG SET maxmemory-samples 2");
     assert!(server.client().lines(&["RAFT.CLUSTER", "GET"]).is_empty());
@@ -307,8 +306,7 @@ fn nodes_that_differ_are_reported_until_they_agree() {
 
 #[test]
 fn a_wrong_command_changes_nothing() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     for (rest, reason) in [
         ("SET", "wrong number"),
         ("UNSET", "wrong number"),

@@ -5,16 +5,11 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use resp::{Frame, FrameDecoder};
-use tempfile::TempDir;
 
 use tests::process::{Server, free_port, until};
 
 /// Stands in keys, values and passwords, and must stand in no report.
 const SECRET: &str = "s3cret";
-
-fn start(options: &[&str]) -> (Server, Arc<TempDir>) {
-    Server::start_temporary(options)
-}
 
 /// The report, or the error.
 fn check(server: &Server, port: u16, seconds: &str) -> String {
@@ -193,7 +188,10 @@ fn errors_that_come_from_missing_data_are_not_obstacles() {
         "SRANDMEMBER set -1000000000",
         "CLIENT SETNAME worker",
     ]);
-    let (source, (server, _dir)) = (Imitation::start(vec![("MONITOR", sample)]), start(&[]));
+    let (source, (server, _dir)) = (
+        Imitation::start(vec![("MONITOR", sample)]),
+        Server::start_temporary(&[]),
+    );
     let report = check(&server, source.port, "1");
     assert_has(
         &report,
@@ -237,7 +235,7 @@ fn missing_commands_and_options_are_named_without_their_data() {
             array([array([bulk("name"), line(":-3"), words("stale")])]),
         ),
     ]);
-    let (server, _dir) = start(&[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let report = check(&server, source.port, "1");
     assert_has(
         &report,
@@ -293,7 +291,7 @@ fn unsupported_data_is_an_obstacle() {
             array(["user default on >s3cret", "user s3cret on role=s3cret"].map(bulk)),
         ),
     ]);
-    let (server, _dir) = start(&[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     server.client().text(&["SET", "own", "1"]);
     assert_has(
         &check(&server, source.port, "0"),
@@ -325,7 +323,7 @@ fn unknown_defaults_of_time_series_are_a_warning() {
         ("MODULE LIST", array([words("name timeseries")])),
         ("CONFIG GET", words("")),
     ]);
-    let (server, _dir) = start(&[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     assert_has(
         &check(&server, source.port, "0"),
         &["warning modules: does not report its defaults for time series"],
@@ -334,7 +332,7 @@ fn unknown_defaults_of_time_series_are_a_warning() {
 
 #[test]
 fn bloom_filters_of_redis_and_valkey_are_supported() {
-    let (server, _dir) = start(&[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     for name in ["MBbloom--", "bloomfltr"] {
         let sample = [
             "BF.ADD f a",
@@ -391,7 +389,7 @@ fn bloom_filters_of_redis_and_valkey_are_supported() {
 
 #[test]
 fn a_store_must_have_room_for_the_source_within_maxdisk() {
-    let (server, _dir) = start(&["--maxdisk", "8mb"]);
+    let (server, _dir) = Server::start_temporary(&["--maxdisk", "8mb"]);
     for (used, is_obstacle) in [(4 << 20, false), (9 << 20, true)] {
         let line = |it: &str| match it.starts_with("used_memory:") {
             true => format!("used_memory:{used}\r\n"),
@@ -409,7 +407,7 @@ fn a_store_must_have_room_for_the_source_within_maxdisk() {
 
 #[test]
 fn a_newer_format_is_a_warning_and_a_foreign_one_an_obstacle() {
-    let (server, _dir) = start(&[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     for (version, finding) in [
         (
             17_u16,
@@ -461,7 +459,7 @@ fn check_newer(
 
 #[test]
 fn features_of_redis_8_12_are_named() {
-    let (server, _dir) = start(&[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let report = |info: &str, used, replies| {
         check_newer(
             &server,
@@ -544,7 +542,7 @@ fn features_of_redis_8_12_are_named() {
 
 #[test]
 fn features_of_valkey_9_2_are_named() {
-    let (server, _dir) = start(&[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let replies = vec![
         ("TYPE", line("+pathhash")),
         ("ACL ROLES", words("s3cret other")),
@@ -568,7 +566,7 @@ fn features_of_valkey_9_2_are_named() {
 #[test]
 fn what_a_hosted_service_hides_is_reported_as_unchecked() {
     let unknown = |command| (command, line("-ERR unknown command 's3cret'"));
-    let (server, _dir) = start(&[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let mut replies = Vec::from(["PSYNC", "CLIENT", "CONFIG", "MODULE"].map(unknown));
     replies.extend([
         ("MONITOR", line("-NOPERM User s3cret may not")),
@@ -601,7 +599,7 @@ fn what_a_hosted_service_hides_is_reported_as_unchecked() {
 
 #[test]
 fn a_source_that_cannot_be_asked_is_an_error() {
-    let (server, _dir) = start(&["--repl-timeout", "2"]);
+    let (server, _dir) = Server::start_temporary(&["--repl-timeout", "2"]);
     assert!(check(&server, free_port(), "0").starts_with("ERR cannot connect"));
     let sentinel = "sentinel_masters:1\r\nmaster0:name=shop,status=ok,address=127.0.0.1:6400\r\n";
     let sentinel = Imitation::start(vec![("INFO", bulk(sentinel))]);
@@ -632,7 +630,7 @@ fn a_source_that_cannot_be_asked_is_an_error() {
 
 #[test]
 fn one_check_runs_at_a_time_and_ends_without_its_client() {
-    let (source, (server, _dir)) = (Imitation::start(Vec::new()), start(&[]));
+    let (source, (server, _dir)) = (Imitation::start(Vec::new()), Server::start_temporary(&[]));
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = silent.local_addr().expect("an address").port();
     let mut first = server.client();
@@ -652,7 +650,8 @@ fn one_check_runs_at_a_time_and_ends_without_its_client() {
 
 #[test]
 fn the_check_logs_in_as_the_link_does_and_changes_nothing() {
-    let ((source, _source_dir), (server, _dir)) = (start(&[]), start(&[]));
+    let ((source, _source_dir), (server, _dir)) =
+        (Server::start_temporary(&[]), Server::start_temporary(&[]));
     let (there, here) = (&mut source.client(), &mut server.client());
     there.text(&["SET", SECRET, SECRET]);
     there.text(&[

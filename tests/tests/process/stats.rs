@@ -108,8 +108,7 @@ fn any_node_reports_who_loads_the_cluster_and_where_writes_wait() {
 
 #[test]
 fn the_slow_log_has_every_way_of_running_a_command_and_no_secret() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &["--slowlog-log-slower-than", "0"]);
+    let (server, _dir) = Server::start_temporary(&["--slowlog-log-slower-than", "0"]);
     let mut client = server.client();
     let commands = [
         "SLOWLOG RESET",
@@ -138,8 +137,7 @@ fn the_slow_log_has_every_way_of_running_a_command_and_no_secret() {
 
 #[test]
 fn a_slow_pipeline_logs_its_potentially_slow_command() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &["--slowlog-log-slower-than", "1"]);
+    let (server, _dir) = Server::start_temporary(&["--slowlog-log-slower-than", "1"]);
     let mut client = server.client();
     run(
         &mut client,
@@ -152,8 +150,7 @@ fn a_slow_pipeline_logs_its_potentially_slow_command() {
 
 #[test]
 fn the_first_info_reports_the_present_rate() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let client = &mut server.client();
     // Rates are sampled each second: the load lasts for several.
     run(client, &["SET load 1 PX 3500"]);
@@ -167,8 +164,7 @@ fn the_first_info_reports_the_present_rate() {
 
 #[test]
 fn a_recording_counts_exactly() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let client = &mut server.client();
     assert_eq!(run(client, &["HOTKEYS START METRICS 1 NET COUNT 1"]), "OK");
     assert!(run(client, &["HOTKEYS RESET"]).contains("stop tracking first"));
@@ -185,8 +181,7 @@ fn a_recording_counts_exactly() {
 
 #[test]
 fn xread_waits_for_a_last_entry() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &[]);
+    let (server, _dir) = Server::start_temporary(&[]);
     let (mut reader, mut writer) = (server.client(), server.client());
     reader.send(b"XREAD BLOCK 0 STREAMS s +\r\n").expect("sent");
     writer.wait_for_info("raft", "raft_waiting_clients", "1");
@@ -203,8 +198,7 @@ fn xread_waits_for_a_last_entry() {
 
 #[test]
 fn keysizes_counts_keys_in_memory_and_on_disk() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut server = Server::start(dir.path(), &["--maxmemory", "1mb"]);
+    let (mut server, _dir) = Server::start_temporary(&["--maxmemory", "1mb"]);
     let fill = "for n = 1, 3000 do redis.call('set', n, 'abc') redis.call('sadd', 'set', n) end
         redis.call('mset', 'empty', '', 'long', ('x'):rep(3000000)) redis.call('select', 2) return redis.call('rpush', 'list', 1)";
     assert_eq!(server.client().text(&["EVAL", fill, "0"]), "1");

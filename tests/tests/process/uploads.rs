@@ -15,8 +15,7 @@ fn last_index(client: &mut Client) -> u64 {
 
 #[test]
 fn options_hold_and_the_value_survives_a_crash() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut server = Server::start(dir.path(), &[]);
+    let (mut server, _dir) = Server::start_temporary(&[]);
     let (mut client, mut watcher) = (server.client(), server.client());
     let (first, second) = (large("first", 9), large("the second.", 9));
     assert_eq!(watcher.text(&["WATCH", "k"]), "OK");

@@ -153,8 +153,7 @@ fn with_lru_the_leader_learns_the_second_of_each_last_use() {
 /// Both run on a copy of their keys.
 #[test]
 fn long_reads_and_writes_count_as_accesses() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let node = Server::start(dir.path(), &COUNTING);
+    let (node, _dir) = Server::start_temporary(&COUNTING);
     let mut client = node.client();
     let members: Vec<String> = (0..60_000).map(|n| format!("m{n}")).collect();
     let mut add = vec!["SADD", "large"];
@@ -175,8 +174,7 @@ fn long_reads_and_writes_count_as_accesses() {
 
 #[test]
 fn with_an_lrm_policy_only_a_change_is_a_use() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), &["--maxmemory-policy", "allkeys-lrm"]);
+    let (server, _dir) = Server::start_temporary(&["--maxmemory-policy", "allkeys-lrm"]);
     let client = &mut server.client();
     let age = "EVAL \"return redis.call('restore', 'k', 0, redis.call('dump', 'k'), 'replace', 'idletime', 5000)\" 1 k";
     say(client, "SADD k a");

@@ -75,8 +75,7 @@ fn a_user_stays_within_its_databases() {
 
 #[test]
 fn a_transaction_is_checked_in_the_databases_that_it_selects() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let node = Server::start(dir.path(), &[]);
+    let (node, _dir) = Server::start_temporary(&[]);
     let (operator, shop) = (&mut node.client(), &mut node.client());
     expect(
         operator,

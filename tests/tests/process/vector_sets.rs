@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use tests::process::{Cluster, Server, until};
 
-use super::labels::{frames, start};
+use super::labels::frames;
 
 /// With this `EF`, even a small set is walked.
 const SEARCH: [&str; 8] = ["VSIM", "s", "ELE", "e1", "COUNT", "3", "EF", "3"];
@@ -72,7 +72,7 @@ fn the_graph_is_the_same_after_a_failover_and_a_restart() {
 
 #[test]
 fn the_digest_covers_the_elements_but_not_the_links() {
-    let (server, _dir) = start(&["--enable-debug-command", "local"]);
+    let (server, _dir) = Server::start_temporary(&["--enable-debug-command", "local"]);
     let client = &mut server.client();
     for (up, down) in (1..=20).zip((1..=20).rev()) {
         frames(

@@ -6,8 +6,7 @@ use super::Step::{Fails, Refused, Works};
 use super::{MEMORY, OPTIONS, capped, errors, until_limited};
 
 fn on_capped_node(work: impl FnOnce(&mut Client)) {
-    let dir = tempfile::tempdir().expect("a directory");
-    let node = Server::start(dir.path(), &OPTIONS);
+    let (node, _dir) = Server::start_temporary(&OPTIONS);
     let mut client = node.client();
     until_limited(&mut client);
     capped([&node], || work(&mut client));
@@ -195,9 +194,7 @@ fn entries_that_are_scattered_over_a_stream() {
 
 #[test]
 fn many_pending_entries_go_in_a_transaction_across_regions() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let node = Server::start(
-        dir.path(),
+    let (node, _dir) = Server::start_temporary(
         &[OPTIONS, ["--sharding", "yes", "--regions-per-node", "2"]].concat(),
     );
     let client = &mut node.client();

@@ -183,8 +183,7 @@ fn capped<'n>(nodes: impl IntoIterator<Item = &'n Server>, work: impl FnOnce()) 
 
 fn run(cases: &[Case]) {
     for case in cases {
-        let dir = tempfile::tempdir().expect("a directory");
-        let node = Server::start(dir.path(), &OPTIONS);
+        let (node, _dir) = Server::start_temporary(&OPTIONS);
         let mut client = node.client();
         until_limited(&mut client);
         capped([&node], || {
@@ -205,8 +204,7 @@ fn until_limited(client: &mut Client) {
 
 #[test]
 fn an_oversized_transaction_leaves_its_neighbours_their_replies() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let node = Server::start(dir.path(), &["--command-max-memory", "1mb"]);
+    let (node, _dir) = Server::start_temporary(&["--command-max-memory", "1mb"]);
     let mut client = node.client();
     until_limited(&mut client);
     for turn in 1..=20 {
@@ -231,8 +229,7 @@ fn an_oversized_transaction_leaves_its_neighbours_their_replies() {
 
 #[test]
 fn a_backlog_is_delivered_in_chunks() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let node = Server::start(dir.path(), &["--command-max-memory", "1mb"]);
+    let (node, _dir) = Server::start_temporary(&["--command-max-memory", "1mb"]);
     let mut client = node.client();
     until_limited(&mut client);
     Step::Works("<10000|XADD s * f v;> XGROUP CREATE s g 0").run(&mut client);
@@ -305,8 +302,7 @@ fn every_data_command_has_a_case_or_a_reason() {
 /// It takes a machine of a gigabyte.
 #[test]
 fn by_default_reads_beside_writes_get_what_the_machine_can_spare() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let node = Server::start(dir.path(), &OPTIONS[..2]);
+    let (node, _dir) = Server::start_temporary(&OPTIONS[..2]);
     let mut client = node.client();
     until_limited(&mut client);
     for step in [

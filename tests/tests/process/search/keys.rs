@@ -32,8 +32,7 @@ fn a_replica_gets_suggestions_and_documents() {
             ("FT.SUGADD large zero -2 INCR", "2"),
         ],
     );
-    let dir = tempfile::tempdir().expect("a directory");
-    let other = Server::start(dir.path(), &DEBUG);
+    let (other, _dir) = Server::start_temporary(&DEBUG);
     let mut replica = other.client();
     expect(
         &mut replica,

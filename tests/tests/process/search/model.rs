@@ -144,11 +144,8 @@ impl Model {
 
 #[test]
 fn one_node_finds_its_keys_in_memory_and_on_disk_through_flushes_and_a_restart() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut server = Server::start(
-        dir.path(),
-        &["--maxmemory", "1mb", "--checkpoint-size", "1mb"],
-    );
+    let (mut server, _dir) =
+        Server::start_temporary(&["--maxmemory", "1mb", "--checkpoint-size", "1mb"]);
     let mut model = Model::new(&mut server.client());
     model.run(200, &server, &server);
     server.kill_and_restart();
