@@ -94,6 +94,14 @@ impl Client {
         self.stream.flush()
     }
 
+    /// Sends an inline command, and does not wait for its reply.
+    ///
+    /// # Panics
+    /// When the connection breaks.
+    pub fn send_line(&mut self, line: &str) {
+        self.send(format!("{line}\r\n").as_bytes()).expect("sent");
+    }
+
     /// The next reply.
     pub fn reply(&mut self) -> io::Result<Frame> {
         loop {
@@ -152,6 +160,14 @@ impl Client {
             .find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))
             .unwrap_or_else(|| panic!("INFO {section} has no {field}: {text}"))
             .to_owned()
+    }
+
+    /// A field of INFO that is a whole number.
+    ///
+    /// # Panics
+    /// When there is none of this name, or it is something else.
+    pub fn info_number(&mut self, section: &str, field: &str) -> u64 {
+        self.info(section, field).parse().expect("a number")
     }
 
     /// Repeats a command until [`Self::text`] returns `expected`.

@@ -516,11 +516,9 @@ impl Cluster {
     /// Waits until every node has applied what is the leader's last entry now.
     pub fn wait_until_all_have_everything(&self) {
         let leader = self.leader(None);
-        let last: u64 = self.nodes[leader]
+        let last = self.nodes[leader]
             .client()
-            .info("raft", "raft_last_index")
-            .parse()
-            .expect("a number");
+            .info_number("raft", "raft_last_index");
         for node in &self.nodes {
             until("a follower catches up", || {
                 let mut client = Client::connect(node.port()).ok()?;

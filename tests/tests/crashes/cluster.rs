@@ -259,10 +259,7 @@ fn a_node_that_missed_too_much_catches_up_by_snapshot() {
     let follower = (leader + 1) % 3;
     cluster.nodes[follower].kill();
     let mut client = cluster.nodes[leader].client();
-    let last_before = client
-        .info("raft", "raft_last_index")
-        .parse::<u64>()
-        .expect("a number");
+    let last_before = client.info_number("raft", "raft_last_index");
     let value = "v".repeat(20_000);
     let mut written = 0;
     until("the log before the follower's end is compacted", || {

@@ -13,7 +13,7 @@ fn connect(cluster: &Cluster) -> (Client, Client) {
 }
 
 fn stat(client: &mut Client, name: &str) -> u64 {
-    client.info("stats", name).parse().expect("a number")
+    client.info_number("stats", name)
 }
 
 /// The reply to a read, and whether the client's node has answered it as a follower.

@@ -19,9 +19,7 @@ fn until_waiting(leader: &Server, clients: usize) {
 fn workers(node: &Server, count: usize, command: &str) -> Vec<Client> {
     let worker = |_| {
         let mut worker = node.client();
-        worker
-            .send(format!("{command}\r\n").as_bytes())
-            .expect("sent");
+        worker.send_line(command);
         worker
     };
     (0..count).map(worker).collect()
@@ -117,9 +115,7 @@ fn an_element_popped_for_a_disconnected_client_is_put_back() {
             let (node, mut watcher) = (&cluster.nodes[node], cluster.nodes[node].client());
             let mut worker = node.client();
             worker.call(&["HELLO", protocol]).expect("a reply");
-            worker
-                .send(format!("{waits}\r\n").as_bytes())
-                .expect("sent");
+            worker.send_line(waits);
             until_waiting(&cluster.nodes[leader], 1);
             // A follower that stands still cannot tell the leader in time.
             let is_follower = node.port() != cluster.nodes[leader].port();
@@ -276,7 +272,7 @@ fn pop_at_a_deaf_leader(cluster: &Cluster, proxies: &Proxies) -> usize {
             },
         );
         for (worker, [pop, ..]) in workers.iter_mut().zip(POPS) {
-            worker.send(format!("{pop}\r\n").as_bytes()).expect("sent");
+            worker.send_line(pop);
         }
         let [staying @ .., leaving] = &mut workers;
         let mut other = cluster.nodes[(leader + 1) % 3].client();
@@ -315,12 +311,7 @@ fn a_former_leader_that_needs_a_snapshot_puts_back_its_jobs_too() {
     let proxies = Proxies::default();
     let cluster = start_behind(&proxies, &["--raft-log-retention", "1mb"]);
     let former = pop_at_a_deaf_leader(&cluster, &proxies);
-    let index = |node: &Server, field| {
-        node.client()
-            .info("raft", field)
-            .parse::<u64>()
-            .expect("a number")
-    };
+    let index = |node: &Server, field| node.client().info_number("raft", field);
     let (behind, value) = (
         index(&cluster.nodes[former], "raft_last_index"),
         "v".repeat(200_000),

@@ -22,9 +22,7 @@ const QUERIES: [&str; 12] = [
 
 /// Sends commands that are separated by semicolons as one pipeline. None may fail.
 pub(super) fn frames(client: &mut Client, commands: &str) -> Vec<Frame> {
-    client
-        .send(format!("{}\r\n", commands.replace(';', "\r\n")).as_bytes())
-        .expect("sent");
+    client.send_line(&commands.replace(';', "\r\n"));
     let reply = |command| {
         let reply = client.reply().expect("a reply");
         assert!(!reply.is_error(), "{command}: {reply:?}");
@@ -277,9 +275,7 @@ fn long_queries_that_share_the_memory_are_all_answered() {
     let query = "TS.MRANGE - + AGGREGATION sum 1 EMPTY FILTER kind=wide GROUPBY kind REDUCE sum";
     let mut clients = [(); 3].map(|()| server.client());
     for client in &mut clients {
-        client
-            .send(format!("{query}\r\n").as_bytes())
-            .expect("sent");
+        client.send_line(query);
     }
     let replies = clients.map(|mut it| it.reply().expect("a reply"));
     // A transaction that writes runs under the lock.

@@ -75,8 +75,7 @@ fn the_startup_log_states_durability_and_warns_of_weaker_modes() {
 }
 
 fn refused(client: &mut Client) -> u64 {
-    let count = client.info("stats", "rejected_connections");
-    count.parse().expect("a number")
+    client.info_number("stats", "rejected_connections")
 }
 
 #[test]

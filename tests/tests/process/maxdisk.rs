@@ -63,8 +63,7 @@ pub(super) fn count(client: &mut Client, keys: Range<usize>) -> usize {
 }
 
 fn number(server: &Server, section: &str, field: &str) -> u64 {
-    let value = server.client().info(section, field);
-    value.parse().expect("a number")
+    server.client().info_number(section, field)
 }
 
 /// Waits until the node's data is counted, and fills its limit without exceeding it.

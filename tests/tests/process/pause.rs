@@ -33,9 +33,7 @@ fn cluster(options: &[&str]) -> Cluster {
 fn waiting(node: &Server, command: &str) -> Client {
     let (mut client, mut judge) = (node.client(), node.client());
     let id = client.text(&["CLIENT", "ID"]);
-    client
-        .send(format!("{command}\r\n").as_bytes())
-        .expect("sent");
+    client.send_line(command);
     until("it waits", || {
         let line = judge.text(&["CLIENT", "LIST", "ID", &id]);
         line.contains(" flags=b ").then_some(())

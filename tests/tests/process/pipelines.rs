@@ -125,13 +125,7 @@ fn commands_transactions_and_messages_share_an_entry_and_keep_their_replies() {
         ),
         ("DEL list key", ":2\r\n"),
     ];
-    let last_index = || {
-        leader
-            .client()
-            .info("raft", "raft_last_index")
-            .parse::<u64>()
-            .expect("a number")
-    };
+    let last_index = || leader.client().info_number("raft", "raft_last_index");
     // With and without the transaction, and with the transaction first.
     for order in [&[0, 1, 2, 3, 4, 5][..], &[3, 4, 0, 1, 2, 5], &[0, 1, 2]] {
         for node in &cluster.nodes {

@@ -60,14 +60,11 @@ fn scripts_and_spop_see_the_same_element_order_after_a_restart() {
     wait_for_equal_digests(&addresses);
     // Replicas compare a digest of their replies, and one that differs stops.
     assert_eq!(client.lines(&["SPOP", "set", "1000"]).len(), 600);
-    let number = |client: &mut tests::process::Client, field| -> u64 {
-        client.info("raft", field).parse().expect("a number")
-    };
     for _ in 0..2 {
-        let applied = number(&mut client, "raft_applied_index");
+        let applied = client.info_number("raft", "raft_applied_index");
         until("the replicas are compared", || {
             client.text(&["INCR", "goes on"]);
-            (number(&mut client, "raft_checked_index") > applied + 1).then_some(())
+            (client.info_number("raft", "raft_checked_index") > applied + 1).then_some(())
         });
     }
     wait_for_equal_digests(&addresses);

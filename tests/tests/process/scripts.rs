@@ -197,7 +197,7 @@ fn the_leaders_limit_ends_a_script_on_every_node_and_after_a_restart() {
 }
 
 fn memory(client: &mut Client, field: &str) -> u64 {
-    client.info("memory", field).parse().expect("a number")
+    client.info_number("memory", field)
 }
 
 #[test]

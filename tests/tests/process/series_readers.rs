@@ -15,9 +15,7 @@ fn waiting(leader: &Server) -> usize {
 /// Sends a command, and returns once it is in a queue of `leader`.
 fn wait(leader: &Server, mut client: Client, command: &str) -> Client {
     let before = waiting(leader);
-    client
-        .send(format!("{command}\r\n").as_bytes())
-        .expect("sent");
+    client.send_line(command);
     until("it waits", || (waiting(leader) > before).then_some(()));
     client
 }

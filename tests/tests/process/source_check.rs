@@ -634,9 +634,7 @@ fn one_check_runs_at_a_time_and_ends_without_its_client() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = silent.local_addr().expect("an address").port();
     let mut first = server.client();
-    first
-        .send(format!("RAFT.SOURCE CHECK 127.0.0.1 {port}\r\n").as_bytes())
-        .expect("sent");
+    first.send_line(&format!("RAFT.SOURCE CHECK 127.0.0.1 {port}"));
     let connection = silent.accept().expect("the check connects");
     drop(first);
     assert!(check(&server, source.port, "0").contains("already checking a source"));

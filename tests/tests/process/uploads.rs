@@ -7,10 +7,7 @@ fn large(word: &str, megabytes: usize) -> String {
 }
 
 fn last_index(client: &mut Client) -> u64 {
-    client
-        .info("raft", "raft_applied_index")
-        .parse()
-        .expect("a number")
+    client.info_number("raft", "raft_applied_index")
 }
 
 #[test]

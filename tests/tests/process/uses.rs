@@ -30,8 +30,7 @@ fn frequency(leader: &mut Client, key: &str) -> u64 {
 
 /// Sends lines, and takes a reply for each.
 fn say(client: &mut Client, lines: &str) {
-    let sent = client.send(format!("{lines}\r\n").as_bytes());
-    sent.expect("sent");
+    client.send_line(lines);
     for line in lines.lines() {
         let reply = client.reply().expect("a reply");
         assert!(!reply.is_error(), "{line}: {reply:?}");

@@ -30,10 +30,6 @@ const COMMANDS: [&str; 4] = [
     "SUBSCRIBE channel",
 ];
 
-fn number(client: &mut Client, section: &str, field: &str) -> u64 {
-    client.info(section, field).parse().expect("a number")
-}
-
 /// Resident memory without the program's code, which is loaded when it first runs.
 fn heap_bytes(node: &mut Client) -> u64 {
     let process = node.info("server", "process_id");
@@ -44,7 +40,7 @@ fn heap_bytes(node: &mut Client) -> u64 {
 }
 
 fn waiting(node: &mut Client) -> u64 {
-    number(node, "clients", "blocked_clients") + number(node, "clients", "pubsub_clients")
+    node.info_number("clients", "blocked_clients") + node.info_number("clients", "pubsub_clients")
 }
 
 fn check(cluster: &Cluster, commands: &[&str]) {

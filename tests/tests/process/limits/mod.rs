@@ -108,12 +108,8 @@ impl Step {
     }
 
     fn run(&self, client: &mut Client) {
-        let changes = |client: &mut Client| {
-            client
-                .info("persistence", "rdb_changes_since_last_save")
-                .parse::<u64>()
-                .expect("a number")
-        };
+        let changes =
+            |client: &mut Client| client.info_number("persistence", "rdb_changes_since_last_save");
         let (text, before) = (self.text(), changes(client));
         let errors = errors(client, text);
         let has = |error: &Option<String>, part| error.as_ref().is_some_and(|it| it.contains(part));

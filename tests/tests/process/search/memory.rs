@@ -38,10 +38,7 @@ fn fill_until_refused(client: &mut Client) -> usize {
 }
 
 pub(crate) fn index_bytes(client: &mut Client) -> u64 {
-    client
-        .info("search", "search_used_memory_indexes")
-        .parse()
-        .expect("a number")
+    client.info_number("search", "search_used_memory_indexes")
 }
 
 fn cache_on_disk(policy: &str) -> [&str; 6] {

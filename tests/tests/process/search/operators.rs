@@ -20,13 +20,7 @@ fn a_node_is_ready_when_its_indexes_are() {
     );
     assert_eq!(client.info("search", "search_percent_indexed"), "100");
     expect(client, &[("FT.SEARCH i * LIMIT 0 0", "[20000]")]);
-    assert!(
-        client
-            .info("search", "search_used_memory_indexes")
-            .parse::<u64>()
-            .expect("a number")
-            > 1 << 20
-    );
+    assert!(client.info_number("search", "search_used_memory_indexes") > 1 << 20);
     assert!(
         exchange(port, "GET /metrics HTTP/1.0\r\n\r\n").contains("\ntinykv_search_indexes 1\n")
     );

@@ -96,13 +96,7 @@ fn statistics_and_digests_cover_all_regions() {
     for key in 0..KEYS {
         say(client, &format!("GET key:{key}"));
     }
-    assert!(
-        client
-            .info("stats", "keyspace_hits")
-            .parse::<u64>()
-            .expect("a number")
-            >= KEYS
-    );
+    assert!(client.info_number("stats", "keyspace_hits") >= KEYS);
     assert_eq!(say(client, "CONFIG RESETSTAT"), "OK");
     assert_eq!(client.info("stats", "keyspace_hits"), "0");
     assert_eq!(say(client, "DEBUG RELOAD"), "OK");

@@ -21,25 +21,15 @@ const ADD_JOB: &str = "local id = redis.call('incr', KEYS[1])
     return id";
 
 pub(super) fn sum_of(cluster: &Cluster, field: &str) -> u64 {
-    let count = |node: &Server| {
-        node.client()
-            .info("stats", field)
-            .parse::<u64>()
-            .expect("a number")
-    };
+    let count = |node: &Server| node.client().info_number("stats", field);
     cluster.nodes.iter().map(count).sum()
 }
 
 pub(super) fn block(node: &Server, line: &str) -> Client {
     let (mut worker, mut observer) = (node.client(), node.client());
-    let mut blocked = || {
-        observer
-            .info("clients", "blocked_clients")
-            .parse::<u64>()
-            .expect("a number")
-    };
+    let mut blocked = || observer.info_number("clients", "blocked_clients");
     let before = blocked();
-    worker.send(format!("{line}\r\n").as_bytes()).expect("sent");
+    worker.send_line(line);
     until("it waits", || (blocked() == before + 1).then_some(()));
     worker
 }
@@ -544,9 +534,7 @@ fn the_status_names_slots_that_are_held_for_long_and_for_whom() {
     ]);
     let [mut holder, mut operator] = [1, 2].map(|at| cluster.nodes[at].client());
     let digest = holder.text(&["SCRIPT", "LOAD", "while true do end"]);
-    holder
-        .send(format!("EVALSHA {digest} 2 a c\r\n").as_bytes())
-        .expect("sent");
+    holder.send_line(&format!("EVALSHA {digest} 2 a c"));
     let whom = format!("script {digest} with key a, from user default on node 2");
     until("the status names them", || {
         let status = say(&mut operator, "RAFT.SHARD STATUS");

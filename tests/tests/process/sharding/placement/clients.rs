@@ -8,12 +8,6 @@ use super::{Placed, Region};
 use crate::labels;
 use crate::limits::clusters::long_replies_wait_for_their_client;
 
-fn send(client: &mut Client, line: &str) {
-    client
-        .send(format!("{line}\r\n").as_bytes())
-        .expect("it is sent");
-}
-
 /// Whether the transaction behind a WATCH is executed.
 fn executes(client: &mut Client, key: &str) -> bool {
     say(client, "MULTI");
@@ -123,7 +117,7 @@ fn a_blocked_client_keeps_waiting_when_the_leader_is_killed_or_freezes() {
             "{reply:?}"
         );
     };
-    send(&mut worker, &format!("BLPOP {tag} 0"));
+    worker.send_line(&format!("BLPOP {tag} 0"));
     until_waiting(&cluster, region.leader);
     cluster.node(region.leader).kill();
     gets(&mut worker, "first");
@@ -131,7 +125,7 @@ fn a_blocked_client_keeps_waiting_when_the_leader_is_killed_or_freezes() {
     until("it leads again", || {
         (cluster.until_balanced()[0] == region).then_some(())
     });
-    send(&mut worker, &format!("BLPOP {tag} 0"));
+    worker.send_line(&format!("BLPOP {tag} 0"));
     until_waiting(&cluster, region.leader);
     cluster.node(region.leader).pause();
     gets(&mut worker, "second");
@@ -234,12 +228,7 @@ fn all_regions_serve_before_the_link_to_a_frozen_leader_of_the_root_breaks() {
 fn a_new_user_takes_no_entry_of_the_root_for_each_region() {
     let cluster = Placed::start(7, &[]);
     let mut client = cluster.client(1);
-    let index = |client: &mut Client| -> u64 {
-        client
-            .info("raft", "raft_last_index")
-            .parse()
-            .expect("a number")
-    };
+    let index = |client: &mut Client| client.info_number("raft", "raft_last_index");
     let before = index(&mut client);
     for number in 0..20 {
         assert_eq!(say(&mut client, &format!("ACL SETUSER u{number}")), "OK");

@@ -87,7 +87,7 @@ impl Placed {
         let node = Server::start(&dir, &options);
         let mut client = node.client();
         client.wait_for_info("raft", "raft_role", "follower");
-        let id = client.info("raft", "raft_node_id").parse().expect("an id");
+        let id = client.info_number("raft", "raft_node_id");
         self.nodes.insert(id, node);
         id
     }
