@@ -20,7 +20,7 @@ pub use certificates::{Authority, Files};
 pub use client::{Client, expect, say};
 pub use digests::{have_equal_digests, wait_for_equal_digests};
 pub use load::{Load, Verdict};
-pub use node::{CLUSTER_SECRET, Cluster, Server, free_port};
+pub use node::{CLUSTER_SECRET, Cluster, Server, free_port, peer_list};
 pub use program::{build_program, program};
 pub use proxies::{Proxies, Rule};
 

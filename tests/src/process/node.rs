@@ -102,6 +102,15 @@ impl Server {
         (server, dir)
     }
 
+    /// Like [`Self::start`], for a node that joins the cluster of `member`, whose secret is [`CLUSTER_SECRET`].
+    pub fn start_joining(dir: &Path, member: &Self) -> Self {
+        let through = format!("127.0.0.1:{}", member.port);
+        Self::start(
+            dir,
+            &["--cluster-secret", CLUSTER_SECRET, "--join", &through],
+        )
+    }
+
     /// Keeps `dir` until both this server and the result are dropped, in either order.
     pub fn keep_alive(&mut self, dir: TempDir) -> Arc<TempDir> {
         Arc::clone(self.temporary.insert(Arc::new(dir)))
@@ -377,6 +386,13 @@ impl Server {
         self.restart();
     }
 
+    /// [`Self::kill_and_restart`], from now on with these options besides.
+    pub fn restart_with(&mut self, options: &[&str]) {
+        self.kill();
+        self.add_options(options);
+        self.restart();
+    }
+
     /// Kills it, and its disk is lost: the next start finds an empty one.
     pub fn lose_disk(&mut self) {
         self.kill();
@@ -425,6 +441,13 @@ fn refusal(mut command: Command) -> String {
 /// The secret with which the nodes of a [`Cluster`] authenticate each other.
 pub const CLUSTER_SECRET: &str = "secret of the tests";
 
+/// The value of `cluster-peers` for nodes 1, 2 and so on at these local ports.
+pub fn peer_list(ports: &[u16]) -> String {
+    let peers = (1..).zip(ports);
+    let peers = peers.map(|(id, port)| format!("{id}@127.0.0.1:{port}"));
+    peers.collect::<Vec<_>>().join(",")
+}
+
 /// Nodes 1, 2 and 3 of one cluster.
 pub struct Cluster {
     /// In the order of their ids.
@@ -459,10 +482,7 @@ impl Cluster {
     pub fn spawn(options: &[&str], own_options: impl Fn(usize, u16) -> Vec<String>) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
-        let peers: Vec<String> = (1..)
-            .zip(&ports)
-            .map(|(id, port)| format!("{id}@127.0.0.1:{port}"))
-            .collect();
+        let peers = peer_list(&ports);
         let nodes = (1..)
             .zip(&ports)
             .map(|(id, &port)| {
@@ -476,7 +496,7 @@ impl Cluster {
                     "--cluster-peers",
                 ];
                 all.extend(own.map(ToString::to_string));
-                all.push(peers.join(","));
+                all.push(peers.clone());
                 all.extend(own_options(id - 1, port + BUS_OFFSET));
                 let node = dir.path().join(format!("node-{id}"));
                 Server::spawn(port, node, all, Vec::new(), RecentLog::default())
@@ -487,11 +507,7 @@ impl Cluster {
 
     /// Starts one more node, its data in `dir`, which joins this cluster.
     pub fn join(&self, dir: &Path) -> Server {
-        let through = format!("127.0.0.1:{}", self.nodes[0].port());
-        Server::start(
-            dir,
-            &["--cluster-secret", CLUSTER_SECRET, "--join", &through],
-        )
+        Server::start_joining(dir, &self.nodes[0])
     }
 
     /// Ports of clients.

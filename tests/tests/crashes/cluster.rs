@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use resp::encode_command;
-use tests::process::{Client, Cluster, Load, Server, until};
+use tests::process::{Client, Cluster, Load, Server, peer_list, until};
 
 #[test]
 fn every_node_serves_in_order() {
@@ -380,13 +380,9 @@ fn a_node_with_another_secret_is_refused() {
     let leader = cluster.leader(None);
     let outsider = (leader + 1) % 3;
     cluster.nodes[outsider].kill();
-    let peers: Vec<String> = (1..)
-        .zip(&ports)
-        .map(|(id, port)| format!("{id}@127.0.0.1:{port}"))
-        .collect();
+    let peers = peer_list(&ports);
     let dir = tempfile::tempdir().expect("a directory");
     let id = (outsider + 1).to_string();
-    let peers = peers.join(",");
     let stranger = Server::start_on(
         ports[outsider],
         dir.path(),

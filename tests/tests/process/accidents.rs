@@ -2,22 +2,16 @@
 
 use std::path::Path;
 
-use tests::process::{Client, Cluster, Load, Server, free_port, until};
+use tests::process::{Client, Cluster, Load, Server, free_port, peer_list, until};
 
 const SECRET: [&str; 2] = ["--cluster-secret", "secret of the tests"];
-
-fn list(ports: &[u16]) -> String {
-    let peers = (1..).zip(ports);
-    let peers = peers.map(|(id, port)| format!("{id}@127.0.0.1:{port}"));
-    peers.collect::<Vec<_>>().join(",")
-}
 
 /// Starts another machine as node `id`, with the same list: its own ports are what is different.
 fn start_as(id: usize, ports: &[u16], dir: &Path) -> String {
     let own = free_port() + 10_000;
     let (listens, port, bus) = (own.to_string(), ports[id - 1], ports[id - 1] + 10_000);
     let (id, port, bus) = (id.to_string(), port.to_string(), bus.to_string());
-    let peers = list(ports);
+    let peers = peer_list(ports);
     let options = [
         SECRET[0],
         SECRET[1],
@@ -99,7 +93,7 @@ fn a_copy_of_a_cluster_with_its_own_addresses_never_joins_the_original() {
 
     let ports = [free_port(), free_port(), free_port()];
     let start = |id: usize| {
-        let (name, peers) = (id.to_string(), list(&ports));
+        let (name, peers) = (id.to_string(), peer_list(&ports));
         let options = [SECRET, ["--node-id", &name], ["--cluster-peers", &peers]].concat();
         Server::start_on(ports[id - 1], &dir.path().join(&name), &options)
     };
@@ -124,8 +118,8 @@ fn a_node_first_started_with_a_wrong_address_recovers_once_it_is_corrected() {
         let options = [&SECRET[..], &own].concat();
         Server::start_under(ports[id - 1], &name, &options, &[])
     };
-    let right = list(&ports);
-    let wrong = list(&[free_port(), ports[1], ports[2]]);
+    let right = peer_list(&ports);
+    let wrong = peer_list(&[free_port(), ports[1], ports[2]]);
     let mut nodes = [start(1, &right), start(2, &right), start(3, &wrong)];
     for node in &mut nodes {
         node.wait_until_it_answers();

@@ -3,28 +3,21 @@
 use std::path::Path;
 
 use resp::Frame;
-use tests::process::{Client, Cluster, Server, free_port, until};
+use tests::process::{CLUSTER_SECRET, Client, Cluster, Server, free_port, peer_list, until};
 
-const SECRET: [&str; 2] = ["--cluster-secret", "secret of the tests"];
+const SECRET: [&str; 2] = ["--cluster-secret", CLUSTER_SECRET];
 
 /// Nodes 1, 2 and 3 of a cluster that has grown from one.
 fn grown(dir: &Path) -> Vec<Server> {
     let first = Server::start(&dir.join("1"), &SECRET);
-    let through = format!("127.0.0.1:{}", first.port());
-    let join = |name: &str| {
-        let options = [SECRET[0], SECRET[1], "--join", &through];
-        Server::start(&dir.join(name), &options)
-    };
+    let join = |name: &str| Server::start_joining(&dir.join(name), &first);
     let (second, third) = (join("2"), join("3"));
     first.wait_for_voters(3);
     vec![first, second, third]
 }
 
 fn peers(nodes: &[Server]) -> String {
-    let peers = (1..)
-        .zip(nodes)
-        .map(|(id, node)| format!("{id}@127.0.0.1:{}", node.port()));
-    peers.collect::<Vec<_>>().join(",")
+    peer_list(&Vec::from_iter(nodes.iter().map(Server::port)))
 }
 
 fn start_again(nodes: &mut [Server]) {

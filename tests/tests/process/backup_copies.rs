@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
-use tests::process::{Cluster, Server, free_port, until};
+use tests::process::{Cluster, Server, free_port, peer_list, until};
 
 use super::backup_history::{back_up, field, forget_series, list, task, warning};
 use super::backups::{files, start, wait_for};
@@ -301,10 +301,7 @@ fn a_cluster_whose_addresses_have_all_changed_keeps_its_old_series_until_it_adop
     let old = field(&cluster.nodes[0], "backup_series");
 
     let ports = [(); 3].map(|()| free_port());
-    let peers = (1..)
-        .zip(ports)
-        .map(|(id, port)| format!("{id}@127.0.0.1:{port}"));
-    let peers = peers.collect::<Vec<_>>().join(",");
+    let peers = peer_list(&ports);
     for (node, port) in cluster.nodes.iter_mut().zip(ports) {
         node.move_to(port);
         node.set_option("--cluster-peers", &peers);

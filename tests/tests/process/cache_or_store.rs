@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tests::process::{Cluster, Server, until};
 
-use super::settings::{PATIENT, lead, ok, restart, say, shows, value};
+use super::settings::{PATIENT, lead, ok, say, shows, value};
 
 pub(super) const CACHE: [&str; 4] = ["--maxmemory", "2mb", "--maxmemory-policy", "allkeys-lru"];
 
@@ -103,7 +103,7 @@ fn a_cache_evicts_what_it_has_imported_or_copied() {
     until("all keys are copied", || {
         keys(&copy).filter(|keys| *keys == KEYS)
     });
-    restart(&mut copy, &[]);
+    copy.kill_and_restart();
     ok(&copy, "REPLICAOF NO ONE");
     is_cut_down(&copy);
 }
@@ -111,10 +111,7 @@ fn a_cache_evicts_what_it_has_imported_or_copied() {
 #[test]
 fn one_mistyped_config_file_does_not_evict_from_a_store() {
     let mut cluster = Cluster::start(&PATIENT);
-    restart(
-        &mut cluster.nodes[0],
-        &[&CACHE[..], &["--evict-stored-data", "yes"]].concat(),
-    );
+    cluster.nodes[0].restart_with(&[&CACHE[..], &["--evict-stored-data", "yes"]].concat());
     let mistyped = &cluster.nodes[0];
     lead(mistyped);
     fill(mistyped);
@@ -156,7 +153,7 @@ fn cache_cluster(sharding: &str) -> Cluster {
 fn an_election_does_not_evict_what_a_leader_without_the_policy_has_stored() {
     for (sharding, leader) in [("no", 0), ("yes", 1)] {
         let mut cluster = cache_cluster(sharding);
-        restart(&mut cluster.nodes[0], &["--maxmemory-policy", "noeviction"]);
+        cluster.nodes[0].restart_with(&["--maxmemory-policy", "noeviction"]);
         under(&cluster.nodes[leader], "the cache ends", || {
             cluster.nodes[0].client().info("raft", "raft_is_cache") == "0"
         });
@@ -176,7 +173,7 @@ fn after_noeviction_at_a_follower_no_restart_or_election_evicts() {
         ok(&cluster.nodes[2], "CONFIG SET maxmemory-policy noeviction");
         fill(&cluster.nodes[2]);
         for at in [2, 0] {
-            restart(&mut cluster.nodes[at], &[]);
+            cluster.nodes[at].kill_and_restart();
             lead(&cluster.nodes[at]);
             ok(&cluster.nodes[at], "SET 0 again");
             assert_eq!(value(&cluster.nodes[at], "maxmemory-policy"), "noeviction");
@@ -197,7 +194,7 @@ fn the_restart_of_a_single_node_does_not_evict_what_config_set_has_kept() {
     ok(&server, "CONFIG SET maxmemory-policy noeviction");
     becomes_cache(&server, false);
     fill(&server);
-    restart(&mut server, &[]);
+    server.kill_and_restart();
     is_kept(&server);
 }
 
@@ -220,11 +217,11 @@ fn the_marker_file_of_a_cache_counts_as_consent() {
     let (mut server, dir) = Server::start_temporary(&[]);
     fill(&server);
     server.stop();
-    restart(&mut server, &CACHE);
+    server.restart_with(&CACHE);
     is_kept(&server);
     server.stop();
     std::fs::write(dir.path().join("cache"), "").expect("written");
-    restart(&mut server, &[]);
+    server.kill_and_restart();
     is_cut_down(&server);
     becomes_cache(&server, true);
 }

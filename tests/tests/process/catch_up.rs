@@ -35,9 +35,7 @@ fn until_said(node: &Server, command: &[&str], text: &str) {
 /// Starts a node again with a `metrics-port`, and returns that.
 pub(super) fn restart_with_http(node: &mut Server) -> u16 {
     let port = free_port();
-    node.kill();
-    node.add_options(&["--metrics-port", &port.to_string()]);
-    node.restart();
+    node.restart_with(&["--metrics-port", &port.to_string()]);
     port
 }
 

@@ -60,9 +60,7 @@ fn nodes_that_differ_execute_alike_and_keep_all_keys() {
     expect(wide, "SET high 1", "OK");
     expect(wide, "MOVE high 8", "1");
     let node = &mut cluster.nodes[at];
-    node.kill();
-    node.add_options(&["--databases", "4"]);
-    node.restart();
+    node.restart_with(&["--databases", "4"]);
     let narrow = &mut node.client();
     has_four_databases(narrow);
     expect(wide, "SWAPDB 8 9", "OK");

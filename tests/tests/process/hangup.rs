@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use rustix::process::Signal;
-use tests::process::{Server, free_port, until};
+use tests::process::{Server, free_port, peer_list, until};
 
 const OLD: &str = "the secret that everybody knows by now";
 const NEW: &str = "the secret that comes in its place";
@@ -35,10 +35,7 @@ struct Nodes {
 impl Nodes {
     fn start(dir: &Path) -> Self {
         let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
-        let peers = (1..).zip(&ports);
-        let peers: Vec<String> = peers
-            .map(|(id, port)| format!("{id}@127.0.0.1:{port}"))
-            .collect();
+        let peers = peer_list(&ports);
         let files: Vec<PathBuf> = (1..=3).map(|id| dir.join(format!("secret-{id}"))).collect();
         let start = |(at, &port): (usize, &u16)| {
             fs::write(&files[at], OLD).expect("written");
@@ -46,7 +43,7 @@ impl Nodes {
                 "--node-id",
                 &(at + 1).to_string(),
                 "--cluster-peers",
-                &peers.join(","),
+                &peers,
                 "--cluster-secret-file",
                 files[at].to_str().expect("UTF-8"),
             ];

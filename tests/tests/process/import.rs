@@ -129,9 +129,7 @@ fn an_import_reaches_all_nodes_of_a_cluster() {
     let file = written(dir.path().join("dump.rdb"), &rdb(30));
     let mut cluster = Cluster::start(&[]);
     let importing = (cluster.leader(None) + 1) % 3;
-    cluster.nodes[importing].kill();
-    cluster.nodes[importing].add_options(&["--import", text(&file)]);
-    cluster.nodes[importing].restart();
+    cluster.nodes[importing].restart_with(&["--import", text(&file)]);
     cluster.wait_until_all_have_everything();
     for node in &cluster.nodes {
         let mut client = node.client();

@@ -97,9 +97,7 @@ fn a_restart_finds_the_labels_of_cold_keys_and_none_of_deleted_ones() {
         ),
     );
     let before = answers(client);
-    server.kill();
-    server.add_options(&["--maxmemory", "1"]);
-    server.restart();
+    server.restart_with(&["--maxmemory", "1"]);
     assert_eq!(answers(&mut server.client()), before);
 }
 

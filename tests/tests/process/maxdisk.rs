@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use resp::{Frame, encode_command};
 use tests::process::{Client, Cluster, Server, until};
 
-use super::settings::{PATIENT, lead, ok, restart, say, shows};
+use super::settings::{PATIENT, lead, ok, say, shows};
 
 const MAXDISK_BYTES: u64 = 8 << 20;
 pub(super) const CACHE: &str = "maxmemory 2mb maxdisk 8mb maxmemory-policy allkeys-lru";
@@ -114,7 +114,7 @@ fn a_cache_exceeds_its_memory_and_keeps_keys_read_on_any_node() {
     cluster.nodes[leader].kill();
     cluster.leader(Some(leader));
     write(&mut writer, 2 * KEYS..3 * KEYS);
-    restart(&mut cluster.nodes[leader], &[]);
+    cluster.nodes[leader].kill_and_restart();
     cluster.wait_until_all_have_everything();
     cluster
         .nodes
@@ -249,7 +249,7 @@ fn a_store_above_the_limit_is_cut_down_only_with_consent() {
         );
         assert!(say(&server, "SET more 1").starts_with(FULL));
         assert_eq!(count(&mut server.client(), 0..2 * KEYS), 2 * KEYS);
-        restart(&mut server, &[]);
+        server.kill_and_restart();
     }
     ok(&server, "RAFT.CLUSTER SET evict-stored-data yes");
     is_within_limit(&server, 90);

@@ -5,9 +5,9 @@ mod links;
 
 use std::path::Path;
 
-use tests::process::{Client, Load, Server, until};
+use tests::process::{CLUSTER_SECRET, Client, Load, Server, until};
 
-const SECRET: [&str; 2] = ["--cluster-secret", "secret of the tests"];
+const SECRET: [&str; 2] = ["--cluster-secret", CLUSTER_SECRET];
 
 /// The first node of a cluster that others will join.
 fn initial_member(dir: &Path) -> Server {
@@ -16,8 +16,7 @@ fn initial_member(dir: &Path) -> Server {
 
 /// A node that joins through `member`.
 fn join(dir: &Path, name: &str, member: &Server) -> Server {
-    let through = format!("127.0.0.1:{}", member.port());
-    Server::start(&dir.join(name), &[SECRET[0], SECRET[1], "--join", &through])
+    Server::start_joining(&dir.join(name), member)
 }
 
 fn id(node: &Server) -> String {

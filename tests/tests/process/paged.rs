@@ -135,9 +135,7 @@ fn a_backup_restores_them() {
     let backups = tempfile::tempdir().expect("a directory");
     let url = backups.path().display().to_string();
     let (mut source, _dir) = filled(&[]);
-    source.kill();
-    source.add_options(&["--backup-url", &url, "--backup-interval", "31536000"]);
-    source.restart();
+    source.restart_with(&["--backup-url", &url, "--backup-interval", "31536000"]);
     until("a backup", || {
         (source.client().info("persistence", "backup_last_time") != "0").then_some(())
     });

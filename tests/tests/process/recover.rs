@@ -2,19 +2,18 @@
 
 use std::path::Path;
 
-use tests::process::{Client, Load, Server, until};
+use tests::process::{CLUSTER_SECRET, Client, Load, Server, until};
 
 use super::second_cluster::wait_for_reply;
 
-const SECRET: [&str; 2] = ["--cluster-secret", "secret of the tests"];
+const SECRET: [&str; 2] = ["--cluster-secret", CLUSTER_SECRET];
 
 fn start(dir: &Path, name: &str) -> Server {
     Server::start(&dir.join(name), &SECRET)
 }
 
 fn join(dir: &Path, name: &str, member: &Server) -> Server {
-    let through = format!("127.0.0.1:{}", member.port());
-    Server::start(&dir.join(name), &[SECRET[0], SECRET[1], "--join", &through])
+    Server::start_joining(&dir.join(name), member)
 }
 
 fn error(client: &mut Client, args: &[&str]) -> String {

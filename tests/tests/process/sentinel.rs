@@ -7,7 +7,7 @@ use std::sync::Arc;
 use resp::Frame;
 use rustix::process::Signal;
 use tempfile::TempDir;
-use tests::process::{Client, Server, free_port, until};
+use tests::process::{Client, Server, free_port, peer_list, until};
 
 use super::dialects::{call, show};
 
@@ -187,10 +187,7 @@ impl Trio {
     fn launch(options: &[&str]) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let ports = [0; 3].map(|_| free_port());
-        let peers = (1..)
-            .zip(ports)
-            .map(|(id, port)| format!("{id}@127.0.0.1:{port}"));
-        let peers = peers.collect::<Vec<_>>().join(",");
+        let peers = peer_list(&ports);
         let start = |(id, port): (u32, u16)| {
             let id = id.to_string();
             let own = [

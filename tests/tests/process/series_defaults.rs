@@ -3,7 +3,7 @@
 use tests::process::{Client, Cluster, Server, until};
 
 use super::labels::{frames, last, shard};
-use super::settings::{PATIENT, gets, lead, ok, restart};
+use super::settings::{PATIENT, gets, lead, ok};
 use crate::dialects::call;
 
 const DIRECTIVES: [&str; 6] = [
@@ -52,7 +52,7 @@ fn replicas_follow_the_leader_of_each_entry() {
         "CONFIG SET ts-compaction-policy min:10m:0",
     );
     // This node executes those writes only now, when its own directives differ.
-    restart(&mut cluster.nodes[1], &["--ts-chunk-size-bytes", "128"]);
+    cluster.nodes[1].restart_with(&["--ts-chunk-size-bytes", "128"]);
     gets(&cluster.nodes[1], "ts-compaction-policy", "min:10m:0d");
     cluster.nodes[0].kill();
     cluster.leader(Some(0));

@@ -195,9 +195,7 @@ fn a_reader_waits_for_a_series_on_disk() {
     let samples = String::from_iter((0..2000).map(|time| format!(" t {time} 1")));
     let commands = format!("TS.CREATE t CHUNK_SIZE 48; TS.MADD{samples}; RAFT.SNAPSHOT");
     last(&mut server.client(), &commands);
-    server.kill();
-    server.add_options(&["--maxmemory", "1"]);
-    server.restart();
+    server.restart_with(&["--maxmemory", "1"]);
     let mut reader = wait(&server, server.client(), "TS.READ t 1000 BLOCK 0 1002");
     let client = &mut server.client();
     last(client, "TS.ADD t 2000 1");

@@ -40,12 +40,6 @@ pub(super) fn lead(server: &Server) {
     });
 }
 
-pub(super) fn restart(server: &mut Server, options: &[&str]) {
-    server.kill();
-    server.add_options(options);
-    server.restart();
-}
-
 pub(super) fn value(server: &Server, name: &str) -> String {
     server.client().lines(&["CONFIG", "GET", name]).remove(1)
 }
@@ -63,17 +57,14 @@ fn a_setting_reaches_nodes_that_run_restart_and_join() {
     let leader = cluster.leader(None);
     let (follower, absent) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.nodes[absent].kill();
-    restart(
-        &mut cluster.nodes[absent],
-        &["--hash-max-listpack-entries", "9"],
-    );
+    cluster.nodes[absent].restart_with(&["--hash-max-listpack-entries", "9"]);
     ok(&cluster.nodes[follower], "RAFT.CLUSTER SET maxmemory 100mb");
     cluster.nodes[absent].kill();
     ok(
         &cluster.nodes[follower],
         "RAFT.CLUSTER SET hash-max-ziplist-entries 1 notify-keyspace-events Eh",
     );
-    restart(&mut cluster.nodes[absent], &[]);
+    cluster.nodes[absent].kill_and_restart();
     let joined = cluster.join(dir.path());
 
     for (number, node) in cluster.nodes.iter().chain([&joined]).enumerate() {
@@ -114,7 +105,7 @@ fn a_single_node_forgets_config_set_unless_the_directive_is_set_for_the_cluster(
     let samples = |server: &Server| value(server, "maxmemory-samples");
     ok(&server, "CONFIG SET maxmemory-samples 2");
     assert!(server.client().lines(&["RAFT.CLUSTER", "GET"]).is_empty());
-    restart(&mut server, &[]);
+    server.kill_and_restart();
     assert_eq!(samples(&server), "1");
 
     ok(&server, "RAFT.CLUSTER SET maxmemory-samples 2");
@@ -124,10 +115,10 @@ fn a_single_node_forgets_config_set_unless_the_directive_is_set_for_the_cluster(
     assert_eq!(samples(&server), "4");
     let reported = "maxmemory-samples is set to 3 for the cluster, but it is 4 on node 1.";
     assert!(say(&server, "LATENCY DOCTOR").contains(reported));
-    restart(&mut server, &[]);
+    server.kill_and_restart();
     gets(&server, "maxmemory-samples", "3");
     server.stop();
-    restart(&mut server, &[]);
+    server.kill_and_restart();
     assert_eq!(
         samples(&server),
         "3",
@@ -223,10 +214,7 @@ fn an_edited_configuration_that_has_no_effect_is_reported() {
     ok(&server, "RAFT.CLUSTER SET maxmemory 2gb masterauth canary");
     assert!(!say(&server, "LATENCY DOCTOR").contains("no effect"));
     // Even the default counts, if a line names it.
-    restart(
-        &mut server,
-        &["--maxmemory", "0", "--masterauth", "canary2"],
-    );
+    server.restart_with(&["--maxmemory", "0", "--masterauth", "canary2"]);
     let why = "configuration has no effect, because 2gb is set for the cluster";
     shows(&server, "LATENCY DOCTOR", why);
     let log = std::fs::read_to_string(log).expect("a log");

@@ -4,8 +4,9 @@ use serde_json::{Value, json};
 use storage::level;
 use tests::process::{Client, Server, free_port, until};
 
+use super::catch_up::restart_with_http;
 use super::metrics::{exchange, start_alone, start_cluster};
-use super::settings::{ok, restart, say, shows};
+use super::settings::{ok, say, shows};
 
 /// Makes the user as which [`figures`] logs in.
 pub(super) fn add_watcher(node: &Server) {
@@ -16,11 +17,7 @@ pub(super) fn add_watcher(node: &Server) {
 /// Restarts a node with a `metrics-port`, and answers that.
 pub(super) fn open_page(node: &mut Server) -> u16 {
     add_watcher(node);
-    let port = free_port();
-    node.kill();
-    node.add_options(&["--metrics-port", &port.to_string()]);
-    node.restart();
-    port
+    restart_with_http(node)
 }
 
 /// Waits until the node knows the user.
@@ -202,7 +199,7 @@ fn a_held_upgrade_is_shown_and_lasts_until_config_set_ends_it() {
     let options = ["--hold-upgrade", "yes", "--metrics-port", &port.to_string()];
     let mut server = Server::start(dir.path(), &options);
     add_watcher(&server);
-    restart(&mut server, &[]);
+    server.kill_and_restart();
     ok(&server, "SET key value");
     let state = || {
         ["raft_level", "raft_hold_upgrade", "raft_rollback_release"]

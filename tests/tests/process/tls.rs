@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use resp::Frame;
 use rustix::process::Signal;
-use tests::process::{Authority, Client, Cluster, Load, Server, free_port, until};
+use tests::process::{Authority, Client, Cluster, Load, Server, free_port, peer_list, until};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use super::metrics::exchange;
@@ -227,10 +227,7 @@ fn a_node_without_a_good_certificate_gets_nothing() {
     let foreign = link_options(&dir.path().join("foreign"), &other, "yes");
     for (name, third) in [("foreign", foreign), ("plain", Vec::new())] {
         let ports = [free_port(), free_port(), free_port()];
-        let peers = (1..)
-            .zip(ports)
-            .map(|(id, port)| format!("{id}@127.0.0.1:{port}"));
-        let peers = peers.collect::<Vec<_>>().join(",");
+        let peers = peer_list(&ports);
         let start = |id: usize, words: &[String]| {
             let id_text = id.to_string();
             let mut words = options(words);

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tests::process::{Cluster, Server};
 
-use super::{PATIENT, lead, ok, restart, say, shows, value};
+use super::{PATIENT, lead, ok, say, shows, value};
 
 fn backs_up(server: &Server) {
     shows(server, "INFO persistence", "backup_status:ok");
@@ -76,7 +76,7 @@ fn a_node_without_the_key_file_starts_and_writes_no_backup() {
     server.stop();
     std::fs::remove_file(&key).expect("removed");
     std::fs::remove_dir_all(&url).expect("removed");
-    restart(&mut server, &[]);
+    server.kill_and_restart();
     shows(&server, "INFO persistence", "backup_status:err");
     assert!(!url.exists());
     std::fs::write(&key, "ab".repeat(32)).expect("written");

@@ -9,12 +9,12 @@ use rand::SeedableRng as _;
 use rand::distr::{Alphanumeric, SampleString as _};
 use rand_chacha::ChaCha8Rng;
 use rustix::process::Signal;
-use tests::process::{Client, Cluster, Server, until};
+use tests::process::{CLUSTER_SECRET, Client, Cluster, Server, until};
 
 use super::clients::pipe;
 use super::{say, shard, until_all_say};
 
-const SECRET: [&str; 2] = ["--cluster-secret", "secret of the tests"];
+const SECRET: [&str; 2] = ["--cluster-secret", CLUSTER_SECRET];
 
 /// Enough for every Region to have some.
 const KEYS: usize = 60;
@@ -33,18 +33,6 @@ fn sharded_cluster() -> Cluster {
     count(&cluster.nodes[0], 1);
     answers(&cluster.nodes[0], "RAFT.SHARD PAUSE", "OK");
     cluster
-}
-
-fn join(dir: &Path, member: &Server) -> Server {
-    Server::start(
-        dir,
-        &[
-            SECRET[0],
-            SECRET[1],
-            "--join",
-            &format!("127.0.0.1:{}", member.port()),
-        ],
-    )
 }
 
 /// Repeats a command until its reply has this part. The node may be starting, or lack a leader.
@@ -160,7 +148,7 @@ fn a_node_joins_all_regions_and_takes_them_over() {
     let mut first = sharded_node(&dir.path().join("first"));
     answers(&first, "RAFT.SHARD PAUSE", "OK");
     answers(&first, "RAFT.NODE REMOVE 1", "writes would stop");
-    let mut second = join(&dir.path().join("second"), &first);
+    let mut second = Server::start_joining(&dir.path().join("second"), &first);
     has(&second, 1);
     answers(&first, "INFO raft", "raft_voters:2");
     assert_eq!(say(&mut first.client(), "RAFT.NODE REMOVE 1"), "OK");
@@ -194,7 +182,7 @@ fn a_node_that_still_waits_for_its_snapshot_accepts_keys_of_several_slots() {
         "CONFIG SET snapshot-max-bytes-per-second 256kb",
         "OK",
     );
-    let second = join(&dir.path().join("second"), &first);
+    let second = Server::start_joining(&dir.path().join("second"), &first);
     thread::scope(|scope| {
         for (lines, expected) in CASES {
             let mut client = second.client();
@@ -269,5 +257,5 @@ fn the_last_node_recovers_all_regions() {
     answers(last, "RAFT.SHARD RESUME", "OK");
     until_all_say(from_ref(last), "balanced");
     let dir = tempfile::tempdir().expect("a directory");
-    has(&join(dir.path(), last), 2);
+    has(&Server::start_joining(dir.path(), last), 2);
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 use rustix::process::Signal;
-use tests::process::{Client, Server, free_port, until};
+use tests::process::{Client, Server, free_port, peer_list, until};
 
 use super::{Options, files, supervise};
 use crate::torture::shards;
@@ -77,7 +77,7 @@ impl Site {
         let mut ports = self.ports.clone();
         ports[place] = port;
         let log = dir.with_extension("log").display().to_string();
-        let (id, peers) = ((place + 1).to_string(), peers(&ports));
+        let (id, peers) = ((place + 1).to_string(), peer_list(&ports));
         let options = [
             ["--node-id", &id],
             ["--cluster-peers", &peers],
@@ -170,7 +170,7 @@ impl Site {
             self.nodes[place].move_to(self.ports[place]);
         }
         for node in &mut self.nodes {
-            node.set_option("--cluster-peers", &peers(&self.ports));
+            node.set_option("--cluster-peers", &peer_list(&self.ports));
         }
     }
 
@@ -230,11 +230,4 @@ impl Site {
             ask(self.addresses()[0], "FLUSHALL")
         });
     }
-}
-
-fn peers(ports: &[u16]) -> String {
-    let lines = (1..)
-        .zip(ports)
-        .map(|(id, port)| format!("{id}@127.0.0.1:{port}"));
-    lines.collect::<Vec<_>>().join(",")
 }

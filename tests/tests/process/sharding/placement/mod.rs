@@ -101,8 +101,7 @@ impl Placed {
     }
 
     fn restart(&mut self, id: u64) {
-        self.node(id).start_again();
-        self.node(id).wait_until_it_answers();
+        self.node(id).restart();
     }
 
     /// Removes a node through another one, and stops it.
