@@ -136,6 +136,16 @@ impl Client {
         }
     }
 
+    /// The message of the error that a command returns.
+    ///
+    /// # Panics
+    /// When the connection breaks, or the reply is no error.
+    pub fn error(&mut self, args: &[&str]) -> String {
+        let reply = self.call(args).expect("a reply");
+        assert!(reply.is_error(), "{args:?}: {reply:?}");
+        reply.as_str().expect("text").to_owned()
+    }
+
     /// The reply to a command that returns an array of texts.
     ///
     /// # Panics
@@ -195,4 +205,18 @@ pub fn say(client: &mut Client, line: &str) -> String {
 pub fn expect(client: &mut Client, line: &str, start: &str) {
     let reply = say(client, line);
     assert!(reply.starts_with(start), "{line}: {reply}");
+}
+
+/// Checks that the reply to such a command contains `part`.
+#[track_caller]
+pub fn expect_part(client: &mut Client, line: &str, part: &str) {
+    let reply = say(client, line);
+    assert!(reply.contains(part), "{line}: {reply}");
+}
+
+/// Repeats such a command until its reply contains `part`. Returns that reply.
+pub fn becomes(client: &mut Client, line: &str, part: &str) -> String {
+    until(&format!("{line} has {part}"), || {
+        Some(say(client, line)).filter(|reply| reply.contains(part))
+    })
 }

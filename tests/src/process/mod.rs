@@ -17,7 +17,7 @@ mod proxies;
 use std::time::{Duration, Instant};
 
 pub use certificates::{Authority, Files};
-pub use client::{Client, expect, say};
+pub use client::{Client, becomes, expect, expect_part, say};
 pub use digests::{have_equal_digests, wait_for_equal_digests};
 pub use load::{Load, Verdict};
 pub use node::{CLUSTER_SECRET, Cluster, Server, free_port, peer_list};

@@ -24,7 +24,7 @@ fn snapshot(node: &Server, to: &Path) {
 }
 
 /// Flips the last bit of a file. Returns its new content.
-fn damage(file: impl AsRef<Path>) -> Vec<u8> {
+pub(super) fn damage(file: impl AsRef<Path>) -> Vec<u8> {
     let mut bytes = fs::read(&file).expect("read");
     *bytes.last_mut().expect("a byte") ^= 1;
     fs::write(file, &bytes).expect("written");

@@ -32,6 +32,7 @@ pub(super) fn wait_until_it_knows_the_series(member: &Server) {
     });
 }
 
+#[track_caller]
 pub(super) fn back_up(server: &Server) -> String {
     let moment = server.client().text(&["RAFT.BACKUP"]);
     assert!(moment.ends_with('Z'), "{moment}");

@@ -33,12 +33,6 @@ fn wait_for_leader(nodes: &[&Server]) -> usize {
     })
 }
 
-fn error(client: &mut Client, args: &[&str]) -> String {
-    let reply = client.call(args).expect("a reply");
-    assert!(reply.is_error(), "{args:?}: {reply:?}");
-    reply.as_str().expect("text").to_owned()
-}
-
 #[test]
 fn a_single_node_becomes_a_cluster_under_load_and_survives_its_initial_member() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -88,7 +82,7 @@ fn a_node_is_removed_and_told_so_and_another_takes_its_place() {
         let reply = removed.text(&["SET", "k", "v"]);
         reply.contains("no longer a member").then_some(())
     });
-    let reported = error(&mut removed, &["PUBLISH", "c", "m"]);
+    let reported = removed.error(&["PUBLISH", "c", "m"]);
     assert!(reported.contains("no longer a member"), "{reported}");
     load.wait_for(200);
     assert_eq!(first.client().info("raft", "raft_term"), term);
@@ -183,10 +177,9 @@ fn a_rolling_restart_makes_no_client_wait_for_an_election() {
 fn unsafe_or_invalid_membership_changes_are_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let alone = Server::start(&dir.path().join("alone"), &[]);
-    let text = error(
-        &mut alone.client(),
-        &["RAFT.NODE", "ADD", "0", "127.0.0.1:1"],
-    );
+    let text = alone
+        .client()
+        .error(&["RAFT.NODE", "ADD", "0", "127.0.0.1:1"]);
     assert!(text.contains("cluster-secret"), "{text}");
     let first = initial_member(dir.path());
     let mut second = join(dir.path(), "second", &first);
@@ -199,11 +192,11 @@ fn unsafe_or_invalid_membership_changes_are_refused() {
     ] {
         let mut all = vec!["RAFT.NODE"];
         all.extend(args.into_iter().filter(|word| !word.is_empty()));
-        let text = error(&mut client, &all);
+        let text = client.error(&all);
         assert!(text.contains(part), "{all:?}: {text}");
     }
     let same = format!("127.0.0.1:{}", second.port());
-    let text = error(&mut client, &["RAFT.NODE", "ADD", "0", &same]);
+    let text = client.error(&["RAFT.NODE", "ADD", "0", &same]);
     assert!(text.contains("remove it first"), "{text}");
     let third = join(dir.path(), "third", &first);
     first.wait_for_voters(3);
@@ -213,7 +206,7 @@ fn unsafe_or_invalid_membership_changes_are_refused() {
         peer.contains("active=0").then_some(())
     });
     let third_id = id(&third);
-    let text = error(&mut client, &["RAFT.NODE", "REMOVE", &third_id]);
+    let text = client.error(&["RAFT.NODE", "REMOVE", &third_id]);
     assert!(text.contains("only 1 of them answer"), "{text}");
     // The one that is gone may go.
     assert_eq!(client.text(&["RAFT.NODE", "REMOVE", "2"]), "OK");
@@ -250,12 +243,12 @@ fn a_cluster_describes_itself_as_redisraft_does() {
     assert_eq!(client.text(&["RAFT.CLUSTER", "INIT", id]), reported);
     let other = "0".repeat(32);
     for (wanted, part) in [("short", "must be 32 characters"), (&other, id)] {
-        let text = error(&mut client, &["RAFT.CLUSTER", "INIT", wanted]);
+        let text = client.error(&["RAFT.CLUSTER", "INIT", wanted]);
         assert!(text.contains(part), "{text}");
     }
     let second = join(dir.path(), "second", &first);
     first.wait_for_voters(2);
-    let text = error(&mut client, &["RAFT.CLUSTER", "INIT"]);
+    let text = client.error(&["RAFT.CLUSTER", "INIT"]);
     assert_eq!(text, "ERR Already cluster member");
     let address = format!("addr=127.0.0.1,port={}", second.port());
     until("the link to the second node stands", || {
@@ -318,7 +311,7 @@ fn the_leader_is_removed_by_one_command() {
             column.is_some() && first.find("leader") == column && last.find("follower") == column;
         (has_roles && verdict == "# All 3 nodes are up to date, and node 1 leads.").then_some(())
     });
-    let text = error(&mut client, &["RAFT.NODE", "REMOVE", "3", "TEXT"]);
+    let text = client.error(&["RAFT.NODE", "REMOVE", "3", "TEXT"]);
     assert!(text.contains("syntax error"), "{text}");
     assert_eq!(
         client.info("raft", "raft_leader_id"),
@@ -331,7 +324,7 @@ fn the_leader_is_removed_by_one_command() {
         let dry = client.text(&["RAFT.NODE", "REMOVE", "1", "DRYRUN"]);
         dry.contains("writes stop").then_some(())
     });
-    let text = error(&mut client, &["RAFT.NODE", "REMOVE", "1"]);
+    let text = client.error(&["RAFT.NODE", "REMOVE", "1"]);
     assert!(text.contains("writes would stop"), "{text}");
     assert_eq!(client.info("raft", "raft_leader_id"), "1", "it still leads");
     third.restart();

@@ -1,12 +1,6 @@
 //! REPLICAOF and MIGRATE between servers of our own. `tests/suites/moving.sh` has redis-server on the other side.
 
-use tests::process::{Client, Cluster, Server, say, until};
-
-fn becomes(client: &mut Client, command: &str, part: &str) {
-    until(command, || {
-        say(client, command).contains(part).then_some(())
-    });
-}
+use tests::process::{Cluster, Server, becomes, say};
 
 #[test]
 fn a_cluster_copies_a_server_through_the_loss_of_its_leader() {

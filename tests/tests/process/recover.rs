@@ -16,12 +16,6 @@ fn join(dir: &Path, name: &str, member: &Server) -> Server {
     Server::start_joining(&dir.join(name), member)
 }
 
-fn error(client: &mut Client, args: &[&str]) -> String {
-    let reply = client.call(args).expect("a reply");
-    assert!(reply.is_error(), "{args:?}: {reply:?}");
-    reply.as_str().expect("text").to_owned()
-}
-
 /// Waits until this node, which may be starting again, serves in a cluster with `voters` voters.
 fn wait_for_voters(node: &Server, voters: &str) {
     until("the number of voters", || {
@@ -48,7 +42,7 @@ fn the_last_of_three_nodes_continues_alone_after_raft_recover() {
     wait_for_voters(&first, "3");
     let mut client = first.client();
     client.text(&["RAFT.TRANSFER_LEADER", "1"]);
-    let text = error(&mut client, &["RAFT.RECOVER"]);
+    let text = client.error(&["RAFT.RECOVER"]);
     assert!(text.contains("node 1 leads"), "{text}");
     let load = Load::start(3, &[first.port()], 1);
     load.wait_for(500);
@@ -63,7 +57,7 @@ fn the_last_of_three_nodes_continues_alone_after_raft_recover() {
     }
     let lines = client.lines(&["RAFT.RECOVER", "TEXT"]);
     assert_eq!(lines, outlook.lines().collect::<Vec<_>>());
-    let text = error(&mut client, &["RAFT.RECOVER", "yes"]);
+    let text = client.error(&["RAFT.RECOVER", "yes"]);
     assert!(text.contains("LOSE-WRITES"), "{text}");
     assert_eq!(
         client.info("raft", "raft_voters"),
@@ -139,10 +133,10 @@ fn a_running_empty_node_joins_by_command() {
     let second = start(dir.path(), "second");
     let mut client = second.client();
     let there = format!("127.0.0.1:{}", first.port());
-    let text = error(&mut client, &["RAFT.CLUSTER", "JOIN", "nonsense"]);
+    let text = client.error(&["RAFT.CLUSTER", "JOIN", "nonsense"]);
     assert!(text.contains("host:port"), "{text}");
     client.text(&["SET", "own", "data"]);
-    let text = error(&mut client, &["RAFT.CLUSTER", "JOIN", &there]);
+    let text = client.error(&["RAFT.CLUSTER", "JOIN", &there]);
     assert!(text.contains("1 keys"), "{text}");
     client.text(&["FLUSHALL"]);
     let pipeline = format!("RAFT.CLUSTER JOIN {there}\r\nSET lost write\r\n");
@@ -154,6 +148,6 @@ fn a_running_empty_node_joins_by_command() {
     let mut client = second.client();
     assert_eq!(client.info("raft", "raft_node_id"), "2");
     assert_eq!(client.text(&["GET", "key"]), "value");
-    let text = error(&mut client, &["RAFT.CLUSTER", "JOIN", &there]);
+    let text = client.error(&["RAFT.CLUSTER", "JOIN", &there]);
     assert!(text.contains("Already cluster member"), "{text}");
 }

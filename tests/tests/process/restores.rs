@@ -7,13 +7,16 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::backups::files;
 use rand::SeedableRng;
 use rand::distr::{Alphanumeric, SampleString};
 use rand_chacha::ChaCha8Rng;
 use rustix::fs::{Mode, OFlags};
 use tempfile::TempDir;
 use tests::process::{Server, free_port, until};
+
+use super::backup_copies::damage;
+use super::backup_history::back_up;
+use super::backups::files;
 
 /// A folder for backups, and data directories beside it.
 struct Site {
@@ -110,19 +113,8 @@ fn get(port: u16, path: &str) -> Option<String> {
     Some(response)
 }
 
-fn back_up(server: &Server) {
-    let time = server.client().text(&["RAFT.BACKUP"]);
-    assert!(time.ends_with('Z'), "{time}");
-}
-
 fn count(server: &Server) -> String {
     server.client().text(&["INCR", "n"])
-}
-
-fn damage(object: &Path) {
-    let mut bytes = fs::read(object).expect("an object");
-    *bytes.last_mut().expect("content") ^= 1;
-    fs::write(object, bytes).expect("written");
 }
 
 #[test]

@@ -1,16 +1,6 @@
 //! Directives of Redis that protect something take effect or are refused, and Sentinels of Redis do not decide about a copy.
 
-use tests::process::{Client, Cluster, Server, free_port, say, until};
-
-#[track_caller]
-fn expect(client: &mut Client, line: &str, part: &str) {
-    let reply = say(client, line);
-    assert!(reply.contains(part), "{line}: {reply}");
-}
-
-fn becomes(client: &mut Client, line: &str, part: &str) {
-    until(line, || say(client, line).contains(part).then_some(()));
-}
+use tests::process::{Cluster, Server, becomes, expect_part, free_port, say, until};
 
 const WRITING_SCRIPT: &str = "EVAL return(redis.call('del','key')) 0";
 
@@ -19,26 +9,26 @@ fn a_single_node_with_min_replicas_writes_only_while_it_has_a_replica() {
     let ((server, _dir), (mut copy, _other)) =
         (Server::start_temporary(&[]), Server::start_temporary(&[]));
     let (client, queuing) = (&mut server.client(), &mut server.client());
-    expect(client, "SET key 1", "OK");
-    expect(queuing, "MULTI", "OK");
-    expect(queuing, "DEL key", "QUEUED");
-    expect(client, "CONFIG SET min-slaves-to-write 1", "OK");
-    expect(queuing, "EXEC", "because of: NOREPLICAS");
+    expect_part(client, "SET key 1", "OK");
+    expect_part(queuing, "MULTI", "OK");
+    expect_part(queuing, "DEL key", "QUEUED");
+    expect_part(client, "CONFIG SET min-slaves-to-write 1", "OK");
+    expect_part(queuing, "EXEC", "because of: NOREPLICAS");
     for write in ["DEL key", "BLPOP jobs 0", "FLUSHALL", WRITING_SCRIPT] {
-        expect(client, write, "NOREPLICAS");
+        expect_part(client, write, "NOREPLICAS");
     }
     for read in ["GET key", "EVAL return(redis.call('get','key')) 0"] {
         assert_eq!(say(client, read), "1");
     }
-    expect(client, "LATENCY DOCTOR", "min-replicas-to-write is 1");
+    expect_part(client, "LATENCY DOCTOR", "min-replicas-to-write is 1");
 
     let follow = format!("REPLICAOF 127.0.0.1 {}", server.port());
-    expect(&mut copy.client(), &follow, "OK");
+    expect_part(&mut copy.client(), &follow, "OK");
     becomes(client, "SET key 2", "OK");
     assert_eq!(client.info("replication", "min_slaves_good_slaves"), "1");
     copy.kill();
     becomes(client, "SET key 3", "NOREPLICAS");
-    expect(client, "CONFIG SET min-replicas-max-lag 0", "OK");
+    expect_part(client, "CONFIG SET min-replicas-max-lag 0", "OK");
     assert_eq!(say(client, WRITING_SCRIPT), "1");
 }
 
@@ -69,11 +59,11 @@ fn min_replicas_counts_nodes_through_their_failures() {
 
     // Both replicas execute the refusal of a script alike.
     let [at_leader, at_follower] = &mut clients;
-    expect(at_leader, "CONFIG SET LOCAL min-replicas-to-write 1", "OK");
+    expect_part(at_leader, "CONFIG SET LOCAL min-replicas-to-write 1", "OK");
     becomes(at_leader, "SET key 1", "OK");
-    expect(at_follower, WRITING_SCRIPT, "NOREPLICAS");
+    expect_part(at_follower, WRITING_SCRIPT, "NOREPLICAS");
     for client in &mut clients {
-        expect(client, "READONLY", "OK");
+        expect_part(client, "READONLY", "OK");
         assert_eq!(say(client, "GET key"), "1");
     }
 }
@@ -104,7 +94,7 @@ fn replica_priority_decides_who_leads() {
     let first = cluster.leader(None);
     let (preferred, other) = ((first + 1) % 3, (first + 2) % 3);
     let mut clients: Vec<_> = cluster.nodes.iter().map(Server::client).collect();
-    expect(
+    expect_part(
         &mut clients[preferred],
         "CONFIG SET replica-priority 10",
         "OK",
@@ -112,9 +102,9 @@ fn replica_priority_decides_who_leads() {
     becomes(&mut clients[preferred], "INFO raft", "raft_role:leader");
 
     // Only the node of last resort has the newest write. It must lead, or nobody could.
-    expect(&mut clients[first], "CONFIG SET slave-priority 0", "OK");
+    expect_part(&mut clients[first], "CONFIG SET slave-priority 0", "OK");
     cluster.nodes[other].kill();
-    expect(&mut clients[preferred], "SET key kept", "OK");
+    expect_part(&mut clients[preferred], "SET key kept", "OK");
     cluster.nodes[preferred].kill();
     cluster.nodes[other].restart();
     let client = &mut cluster.nodes[other].client();
@@ -141,18 +131,18 @@ fn a_copy_obeys_replica_serve_stale_data_no() {
         Server::start_temporary(&["--replica-serve-stale-data", "no"]),
     );
     let (client, queuing) = (&mut copy.client(), &mut copy.client());
-    expect(client, "SET key former", "OK");
-    expect(
+    expect_part(client, "SET key former", "OK");
+    expect_part(
         client,
         &format!("REPLICAOF 127.0.0.1 {}", free_port()),
         "OK",
     );
     for read in ["GET key", "PING", "EVAL return(redis.call('get','key')) 0"] {
-        expect(client, read, "MASTERDOWN");
+        expect_part(client, read, "MASTERDOWN");
     }
-    expect(client, "RAFT.SNAPSHOT", "OK");
-    expect(&mut source.client(), "SET key copied", "OK");
-    expect(
+    expect_part(client, "RAFT.SNAPSHOT", "OK");
+    expect_part(&mut source.client(), "SET key copied", "OK");
+    expect_part(
         client,
         &format!("REPLICAOF 127.0.0.1 {}", source.port()),
         "OK",
@@ -162,14 +152,14 @@ fn a_copy_obeys_replica_serve_stale_data_no() {
         assert_ne!(reply, "former");
         (reply == "copied").then_some(())
     });
-    expect(queuing, "MULTI", "OK");
-    expect(queuing, "GET key", "QUEUED");
+    expect_part(queuing, "MULTI", "OK");
+    expect_part(queuing, "GET key", "QUEUED");
     source.kill();
     becomes(client, "INFO replication", "master_link_status:down");
-    expect(client, "GET key", "MASTERDOWN");
-    expect(queuing, "EXEC", "because of: MASTERDOWN");
-    expect(client, "CONFIG SET replica-serve-stale-data yes", "OK");
-    expect(client, "GET key", "copied");
+    expect_part(client, "GET key", "MASTERDOWN");
+    expect_part(queuing, "EXEC", "because of: MASTERDOWN");
+    expect_part(client, "CONFIG SET replica-serve-stale-data yes", "OK");
+    expect_part(client, "GET key", "copied");
 }
 
 #[test]
@@ -180,27 +170,27 @@ fn a_sentinel_neither_ends_a_copy_nor_begins_it_again() {
     );
     let (operator, sentinel) = (&mut copy.client(), &mut copy.client());
     let follow = format!("SLAVEOF 127.0.0.1 {}", source.port());
-    expect(sentinel, "CLIENT SETNAME sentinel-0a1b2c3d-cmd", "OK");
-    expect(
+    expect_part(sentinel, "CLIENT SETNAME sentinel-0a1b2c3d-cmd", "OK");
+    expect_part(
         operator,
         &format!("REPLICAOF 127.0.0.1 {}", free_port()),
         "OK",
     );
     assert_eq!(sentinel.info("replication", "slave_priority"), "0");
-    expect(sentinel, "SLAVEOF NO ONE", "only an operator");
+    expect_part(sentinel, "SLAVEOF NO ONE", "only an operator");
     // As after a failover among the servers that are copied.
-    expect(sentinel, &follow, "OK");
+    expect_part(sentinel, &follow, "OK");
     becomes(operator, "INFO replication", "master_link_status:up");
     assert!(!say(operator, "LATENCY DOCTOR").contains("Sentinel"));
 
-    expect(operator, "REPLICAOF NO ONE", "OK");
-    expect(operator, "SET key new", "OK");
-    expect(sentinel, "MULTI", "OK");
-    expect(sentinel, &follow, "only an operator");
-    expect(sentinel, "CLIENT KILL TYPE normal", "QUEUED");
-    expect(sentinel, "EXEC", "EXECABORT");
-    expect(operator, "APPEND key er", "5");
-    expect(operator, "LATENCY DOCTOR", "SENTINEL RESET");
+    expect_part(operator, "REPLICAOF NO ONE", "OK");
+    expect_part(operator, "SET key new", "OK");
+    expect_part(sentinel, "MULTI", "OK");
+    expect_part(sentinel, &follow, "only an operator");
+    expect_part(sentinel, "CLIENT KILL TYPE normal", "QUEUED");
+    expect_part(sentinel, "EXEC", "EXECABORT");
+    expect_part(operator, "APPEND key er", "5");
+    expect_part(operator, "LATENCY DOCTOR", "SENTINEL RESET");
 }
 
 #[test]
@@ -224,5 +214,5 @@ fn each_unsupported_safeguard_gets_its_own_warning() {
         );
     }
     let client = &mut server.client();
-    expect(client, "CONFIG SET syslog-enabled yes", "logs to logfile");
+    expect_part(client, "CONFIG SET syslog-enabled yes", "logs to logfile");
 }

@@ -15,7 +15,7 @@ fn items(client: &mut Client, command: &str) -> Vec<Frame> {
 }
 
 /// All texts and numbers of a reply, with spaces between them.
-fn flat(frame: &Frame) -> String {
+pub(super) fn flat(frame: &Frame) -> String {
     match (frame.as_slice(), frame.as_integer()) {
         (Some(items), _) => items.iter().map(flat).collect::<Vec<_>>().join(" "),
         (_, Some(number)) => number.to_string(),

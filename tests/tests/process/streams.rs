@@ -3,18 +3,12 @@
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use resp::Frame;
 use tests::process::{Client, Cluster, Server, until};
+
+use super::stats::flat;
 
 /// The reply's texts and numbers, separated by spaces.
 fn say(client: &mut Client, command: &str) -> String {
-    fn flat(frame: &Frame) -> String {
-        match (frame.as_slice(), frame.as_integer()) {
-            (Some(items), _) => items.iter().map(flat).collect::<Vec<_>>().join(" "),
-            (_, Some(number)) => number.to_string(),
-            _ => frame.as_str().unwrap_or("nil").to_owned(),
-        }
-    }
     let reply = client.call(&command.split(' ').collect::<Vec<_>>());
     flat(&reply.expect("a reply"))
 }

@@ -1,12 +1,6 @@
 //! The ACL files of Valkey 9 load, and their rules hold.
 
-use tests::process::{Client, Cluster, Server, say, until};
-
-#[track_caller]
-fn expect(client: &mut Client, line: &str, part: &str) {
-    let reply = say(client, line);
-    assert!(reply.contains(part), "{line}: {reply}");
-}
+use tests::process::{Cluster, Server, expect_part, say, until};
 
 const DENIED: &str = "No permissions to access database";
 
@@ -30,21 +24,21 @@ fn a_user_stays_within_its_databases() {
         listed.lines().collect::<Vec<_>>()
     );
 
-    expect(shop, "AUTH shop any", "OK");
+    expect_part(shop, "AUTH shop any", "OK");
     for line in ["GET a", "DBSIZE", "WATCH a", "MOVE a 1", "SELECT 3"] {
-        expect(shop, line, DENIED);
+        expect_part(shop, line, DENIED);
     }
-    expect(shop, "SELECT 16", "out of range");
-    expect(shop, "SELECT 1", "OK");
-    expect(shop, "SET a 1", "OK");
-    expect(shop, "COPY a a DB 2", "1");
+    expect_part(shop, "SELECT 16", "out of range");
+    expect_part(shop, "SELECT 1", "OK");
+    expect_part(shop, "SET a 1", "OK");
+    expect_part(shop, "COPY a a DB 2", "1");
     for line in [
         "MOVE a 0",
         "COPY a a DB 2 REPLACE DB 0",
         "SWAPDB 1 0",
         "FLUSHALL",
     ] {
-        expect(shop, line, DENIED);
+        expect_part(shop, line, DENIED);
     }
     let script = "redis.call('incr', 'a') redis.call('select', 0) redis.call('set', 'a', 1)";
     until("scripts may run", || {
@@ -52,14 +46,14 @@ fn a_user_stays_within_its_databases() {
             .contains(DENIED)
             .then_some(())
     });
-    expect(shop, "GET a", "2");
-    expect(operator, "DBSIZE", "0");
+    expect_part(shop, "GET a", "2");
+    expect_part(operator, "DBSIZE", "0");
 
     let other = &mut node.client();
-    expect(other, "AUTH none any", "OK");
-    expect(other, "SELECT 2", "OK");
-    expect(other, "GET a", "1");
-    expect(other, "GET b", "No permissions to access a key");
+    expect_part(other, "AUTH none any", "OK");
+    expect_part(other, "SELECT 2", "OK");
+    expect_part(other, "GET a", "1");
+    expect_part(other, "GET b", "No permissions to access a key");
     let stats = say(operator, "INFO stats");
     assert!(
         stats.contains("acl_access_denied_key:1\r") && !stats.contains("acl_access_denied_db:0\r"),
@@ -77,12 +71,12 @@ fn a_user_stays_within_its_databases() {
 fn a_transaction_is_checked_in_the_databases_that_it_selects() {
     let (node, _dir) = Server::start_temporary(&[]);
     let (operator, shop) = (&mut node.client(), &mut node.client());
-    expect(
+    expect_part(
         operator,
         "ACL SETUSER shop on nopass ~* +@all db=1,2,99",
         "OK",
     );
-    expect(shop, "AUTH shop any", "OK");
+    expect_part(shop, "AUTH shop any", "OK");
     // A SELECT that will fail leaves the connection in database 0.
     for (line, reply) in [
         ("MULTI", "OK"),
@@ -95,9 +89,9 @@ fn a_transaction_is_checked_in_the_databases_that_it_selects() {
         ("SELECT 2", "QUEUED"),
         ("SET a 2", "QUEUED"),
     ] {
-        expect(shop, line, reply);
+        expect_part(shop, line, reply);
     }
-    expect(operator, "ACL SETUSER shop db=2", "OK");
+    expect_part(operator, "ACL SETUSER shop db=2", "OK");
     shop.call(&["EXEC"]).expect("a reply");
     let keyspace = say(operator, "INFO keyspace");
     let databases: Vec<_> = keyspace
@@ -140,8 +134,8 @@ fn rules_that_forbid_commands_of_other_servers_are_kept() {
         let users = node.client().lines(&["ACL", "LIST"]).concat();
         users.ends_with(&format!("{RULES} -zmove")).then_some(())
     });
-    expect(&mut node.client(), "ACL DRYRUN shop SET k 1", "OK");
-    expect(
+    expect_part(&mut node.client(), "ACL DRYRUN shop SET k 1", "OK");
+    expect_part(
         &mut node.client(),
         "ACL DRYRUN shop GET k",
         "no permissions",

@@ -13,16 +13,9 @@ mod verify;
 
 use std::sync::Arc;
 
-use tests::process::{Client, Server, say, until};
+use tests::process::{Client, Server, becomes, say};
 
 use primary::Primary;
-
-/// Answers the first reply that has `part`.
-fn becomes(client: &mut Client, command: &str, part: &str) -> String {
-    until(&format!("{command} has {part}"), || {
-        Some(say(client, command)).filter(|reply| reply.contains(part))
-    })
-}
 
 /// A node that has no primary yet, and its directory.
 fn node() -> (Server, Arc<tempfile::TempDir>) {

@@ -13,6 +13,7 @@ use tests::process::bucket::Reply;
 use tests::process::{Client, Cluster, Server, program, until};
 
 use super::{say, shard, until_all_say};
+use crate::backup_history::back_up;
 use crate::backups::{files, wait_for};
 use crate::s3::{self, Site};
 
@@ -75,13 +76,6 @@ pub(super) fn task(url: &str, words: &[&str]) -> Result<String, String> {
     } else {
         Err(said)
     }
-}
-
-#[track_caller]
-pub(super) fn back_up(server: &Server) -> String {
-    let moment = say(&mut server.client(), "RAFT.BACKUP");
-    assert!(moment.ends_with('Z'), "{moment}");
-    moment
 }
 
 /// A client that writes 0, 1, 2 and so on into a ring of keys, each when the one before is acknowledged.

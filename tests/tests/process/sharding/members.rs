@@ -76,7 +76,8 @@ fn has(node: &Server, round: u32) {
     }
 }
 
-fn folders(node: &Server) -> usize {
+/// The Regions whose data a node has on its disk.
+pub(super) fn folders(node: &Server) -> usize {
     fs::read_dir(node.dir().join("regions")).map_or(0, Iterator::count)
 }
 

@@ -6,10 +6,11 @@ use std::thread;
 
 use tests::process::{Client, Cluster, Server, until};
 
-use super::backups::{back_up, options, saving, until_saved};
+use super::backups::{options, saving, until_saved};
 use super::clients::{expect, pipe, show, three_regions};
 use super::listeners::{hear, subscribe};
 use super::{say, shard};
+use crate::backup_history::back_up;
 use crate::backups::wait_for;
 use crate::catch_up::{http, restart_with_http};
 

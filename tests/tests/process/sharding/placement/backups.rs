@@ -4,10 +4,11 @@ use std::path::Path;
 
 use tests::process::{Cluster, Server, free_port};
 
-use super::super::backups::{Chain, back_up, task, until_saved};
+use super::super::backups::{Chain, task, until_saved};
+use super::super::members::folders;
 use super::super::{say, until_all_say};
 use super::Placed;
-use super::nodes::folders;
+use crate::backup_history::back_up;
 use crate::backups::{files, wait_for};
 
 /// Writes through node 1 while `events` go on. Each moment that they note is restored, and so is a backup made at their end.

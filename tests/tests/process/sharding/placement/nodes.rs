@@ -1,17 +1,11 @@
 //! Nodes come, go and fail, and the cluster places its Regions.
 
-use std::fs;
-
 use tests::process::{Cluster, Load, Server, free_port, until};
 
+use super::super::members::folders;
 use super::super::{say, shard, until_all_say};
 use super::{OPTIONS, Placed, Region, regions, status};
 use crate::metrics::ask;
-
-/// The Regions whose data a node has on its disk.
-pub(super) fn folders(node: &Server) -> usize {
-    fs::read_dir(node.dir().join("regions")).map_or(0, Iterator::count)
-}
 
 /// Waits until each node has three Regions, also on its disk, and leads one.
 fn until_even(cluster: &Placed) {

@@ -2,9 +2,10 @@
 
 use tests::process::{Client, Server, until};
 
-use super::super::backups::{back_up, task};
+use super::super::backups::task;
 use super::super::say;
 use super::{Placed, Region, regions, status};
+use crate::backup_history::back_up;
 use crate::backups::{files, wait_for};
 
 const LIBRARY: &str = "#!lua name=l\nredis.register_function('get', function(keys) return redis.call('get', keys[1]) end)";
