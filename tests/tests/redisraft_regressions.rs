@@ -7,7 +7,9 @@ use bytes::BytesMut;
 use resp::{Frame, encode_command};
 use storage::proto::command::MemberAction::{AddLearner, Remove};
 use tests::process::{Client, Cluster, Load, Server, until};
-use tests::sim::{Options, World};
+use tests::sim::Options;
+
+use crate::sim::{elected, other_than};
 
 /// Longer than any election.
 const LONG_MS: u64 = 3_000;
@@ -26,17 +28,6 @@ const PATIENT: [&str; 4] = [
 /// Data that takes a while to travel.
 const LARGE_KEYS: usize = 48;
 const LARGE_BYTES: usize = 1 << 20;
-
-/// A world with its leader.
-fn elected(options: Options) -> (World, u64) {
-    let world = World::new(options);
-    let leader = world.elect();
-    (world, leader)
-}
-
-fn other_than(store: u64) -> u64 {
-    store % 3 + 1
-}
 
 /// A node of a cluster that grows; it joins through `member`.
 fn start(dir: &Path, name: &str, member: Option<&Server>) -> Server {
@@ -109,11 +100,10 @@ fn restart_with_a_half_written_snapshot() {
 
 #[test]
 fn a_gap_between_log_and_snapshot() {
-    let world = World::new(Options {
+    let (world, leader) = elected(Options {
         log_retention_bytes: 0,
         ..Options::new(5)
     });
-    let leader = world.elect();
     let follower = other_than(leader);
     world.crash(follower);
     for value in 0..40 {

@@ -6,6 +6,7 @@ use storage::proto::shard::shard_command::Action;
 use tests::sim::{CommitStep, MoveStep, Options, Sabotage, World};
 
 use super::sabotage::assert_noticed_in;
+use super::sharding::crash_leader;
 
 /// The Regions are 1 to this one. The first is the coordinator.
 const REGIONS: u64 = 3;
@@ -41,10 +42,6 @@ fn strike(world: World, step: CommitStep, fault: impl Fn(&World, u64)) {
     }
     let summary = world.finish();
     assert!(summary.transactions > 10, "behind {step:?}: {summary:?}");
-}
-
-fn crash_leader(world: &World, region: u64) {
-    world.crash(world.leader_of(region).expect("a leader"));
 }
 
 /// The participants keep all that they have executed.

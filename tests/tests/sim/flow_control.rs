@@ -2,6 +2,8 @@
 
 use tests::sim::{Client, Options, Outcome, World};
 
+use super::leadership::settled;
+
 const MB: u64 = 1 << 20;
 
 /// A follower's window, and the append that may exceed it.
@@ -9,16 +11,12 @@ const MOST_QUEUED_BYTES: u64 = 9 * MB + MB / 4;
 
 /// Three nodes at this round trip, whose leader has measured it. Returns the leader and its followers.
 fn zones(round_trip_ms: u64, memory_only: bool) -> (World, [u64; 3]) {
-    let world = World::new(Options {
+    let options = Options {
         log_retention_bytes: 256 * MB,
         memory_only,
         ..Options::new(round_trip_ms)
-    });
-    world.set_latency(round_trip_ms / 2);
-    world.elect();
-    world.run_ms(3_000);
-    let leader = world.elect();
-    (world, [leader, leader % 3 + 1, (leader + 1) % 3 + 1])
+    };
+    settled(options, round_trip_ms)
 }
 
 /// Starts one write of `bytes` every `interval_ms`. Returns for how long each has waited, in milliseconds.

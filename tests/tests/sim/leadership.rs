@@ -8,7 +8,7 @@ use tests::sim::{Client, Options, Outcome, World};
 const REACTION_MS: u64 = 6_000;
 
 /// Returns the leader and its followers.
-fn settled(options: Options, round_trip_ms: u64) -> (World, [u64; 3]) {
+pub(super) fn settled(options: Options, round_trip_ms: u64) -> (World, [u64; 3]) {
     let world = World::new(options);
     world.set_latency(round_trip_ms / 2);
     world.elect();

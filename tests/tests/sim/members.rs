@@ -3,12 +3,7 @@
 use storage::proto::command::MemberAction::{AddLearner, Remove};
 use tests::sim::{Client, Options, World};
 
-/// A world with its leader.
-fn elected(seed: u64) -> (World, u64) {
-    let world = World::new(Options::new(seed));
-    let leader = world.elect();
-    (world, leader)
-}
+use super::elected;
 
 fn is_member(world: &World, leader: u64, store: u64) -> bool {
     world.members(leader).is_some_and(|members| {
@@ -34,7 +29,7 @@ fn grow(world: &World, leader: u64) -> u64 {
 #[test]
 fn a_new_store_gets_everything_and_counts_for_a_majority() {
     for seed in 0..10 {
-        let (world, leader) = elected(seed);
+        let (world, leader) = elected(Options::new(seed));
         world.write(leader, 1, 7);
         let fourth = grow(&world, leader);
         let fifth = grow(&world, leader);
@@ -54,7 +49,7 @@ fn a_new_store_gets_everything_and_counts_for_a_majority() {
 #[test]
 fn a_store_is_replaced_by_a_joint_change() {
     for seed in 0..10 {
-        let (world, leader) = elected(seed);
+        let (world, leader) = elected(Options::new(seed));
         let (new, old) = (world.spawn(), leader % 3 + 1);
         let mut expected: Vec<u64> = (1..=3).filter(|store| *store != old).collect();
         expected.push(new);
@@ -72,7 +67,7 @@ fn a_store_is_replaced_by_a_joint_change() {
 #[test]
 fn a_joining_store_crashes_at_any_moment_and_joins_all_the_same() {
     for seed in 0..20 {
-        let (world, leader) = elected(seed);
+        let (world, leader) = elected(Options::new(seed));
         for value in 0..30 {
             world.write(leader, 3, value);
         }
@@ -94,11 +89,10 @@ fn a_joining_store_crashes_at_any_moment_and_joins_all_the_same() {
 
 /// A leader that keeps little of the log, under a load that never ends, while a new node gets a snapshot that takes long.
 fn joins_under_load(log_retention_bytes: u64, snapshot_ms: u64, rounds: u64) -> (World, u64, u64) {
-    let world = World::new(Options {
+    let (world, leader) = elected(Options {
         log_retention_bytes,
         ..Options::new(9)
     });
-    let leader = world.elect();
     world.slow_snapshots(snapshot_ms);
     let new = world.spawn();
     world.change_until(leader, &[(AddLearner, new)], |world| {

@@ -26,3 +26,17 @@ mod sharding;
 mod slow_disks;
 mod swarm;
 mod transactions;
+
+use tests::sim::{Options, World};
+
+/// A world with its leader.
+pub(crate) fn elected(options: Options) -> (World, u64) {
+    let world = World::new(options);
+    let leader = world.elect();
+    (world, leader)
+}
+
+/// Any of three nodes but this one.
+pub(crate) fn other_than(store: u64) -> u64 {
+    store % 3 + 1
+}

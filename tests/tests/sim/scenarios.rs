@@ -3,16 +3,13 @@
 use storage::proto::command::MemberAction;
 use tests::sim::{Client, Options, Outcome, World};
 
+use super::{elected, other_than};
+
 /// Longer than any election.
 const LONG_MS: u64 = 3_000;
 
 fn world() -> World {
     World::new(Options::new(1))
-}
-
-/// Any node but this one.
-fn other_than(store: u64) -> u64 {
-    store % 3 + 1
 }
 
 #[test]
@@ -234,8 +231,7 @@ fn a_leader_paused_beyond_its_lease_does_not_answer_from_it() {
 fn a_voter_that_restarts_does_not_help_to_break_a_lease() {
     // It has promised loyalty to the leader and forgets it in the restart.
     for seed in 0..20 {
-        let world = World::new(Options::new(seed));
-        let leader = world.elect();
+        let (world, leader) = elected(Options::new(seed));
         let voter = other_than(leader);
         let rival = other_than(voter);
         assert_ne!(rival, leader);
@@ -573,8 +569,7 @@ fn an_earlier_network_fault_does_not_slow_the_next_failover() {
     // Twice the simulation's election time-out, and a second round if the first is split.
     const FAILOVER_MS: u64 = 1_300;
     for seed in 0..20 {
-        let world = World::new(Options::new(seed));
-        let leader = world.elect();
+        let (world, leader) = elected(Options::new(seed));
         let others: Vec<u64> = world
             .stores()
             .into_iter()

@@ -64,7 +64,7 @@ fn strike_every_step(durability: Durability, fault: impl Fn(&World, u64, u64)) {
     }
 }
 
-fn crash_leader(world: &World, region: u64) {
+pub(super) fn crash_leader(world: &World, region: u64) {
     world.crash(world.leader_of(region).expect("a leader"));
 }
 
