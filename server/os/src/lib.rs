@@ -13,6 +13,7 @@
 //! | [`logging`] | The log, and rate limits for recurring warnings |
 //! | [`mailbox`], [`notifier`] | Delivering results to another thread, and waking it up |
 //! | [`outbound`] | A client for other Redis servers |
+//! | [`poller`] | Lets a thread without a runtime read sockets while it waits for other work |
 //! | [`system`] | All code that differs between Linux and macOS |
 //! | [`tls`] | TLS for clients and for connections between nodes |
 
@@ -25,5 +26,6 @@ pub mod logging;
 pub mod mailbox;
 pub mod notifier;
 pub mod outbound;
+pub mod poller;
 pub mod system;
 pub mod tls;

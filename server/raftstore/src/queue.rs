@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 
 struct QueueState<T> {
     items: Vec<T>,
@@ -54,28 +54,14 @@ impl<T> MpscQueue<T> {
         drop(items);
     }
 
-    /// Whether no item is waiting.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.waiting.lock().items.is_empty()
-    }
-
-    /// Waits up to `timeout` for a first item.
-    pub(crate) fn wait(&self, timeout: Duration) {
-        drop(self.lock_after_wait(timeout));
-    }
-
     /// Moves all waiting items into `into`, which must be empty. Waits up to `timeout` for a first item.
     pub(crate) fn take(&self, into: &mut Vec<T>, timeout: Duration) {
-        std::mem::swap(&mut self.lock_after_wait(timeout).items, into);
-    }
-
-    fn lock_after_wait(&self, timeout: Duration) -> MutexGuard<'_, QueueState<T>> {
         let mut waiting = self.waiting.lock();
         if waiting.items.is_empty() && !timeout.is_zero() {
             waiting.asleep = true;
             self.arrived.wait_for(&mut waiting, timeout);
             waiting.asleep = false;
         }
-        waiting
+        std::mem::swap(&mut waiting.items, into);
     }
 }

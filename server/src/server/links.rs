@@ -12,6 +12,7 @@ use node::services::Shared;
 use ops::cluster::former_addresses;
 use ops::cluster::identity::{self, Identity};
 use os::link_health::LinkHealth;
+use os::poller::Poller;
 use parking_lot::RwLock;
 use raftstore::{Member, Members, RaftRouter, StoreTransport};
 use storage::ids::{RegionId, StoreId};
@@ -74,7 +75,7 @@ impl LinkThread {
             own_line: settings.store_id(),
             former,
         };
-        let mut config = transport_config(&settings, identity, &members, &addresses)?;
+        let mut config = transport_config(&settings, identity, &members, &addresses, links)?;
         config.tls = Arc::clone(&shared.store.tls);
         let transport = self
             .runtime
@@ -108,6 +109,7 @@ fn transport_config(
     identity: &Identity,
     members: &Members,
     addresses: &AddressBook,
+    links: &StoreLinks,
 ) -> anyhow::Result<TransportConfig> {
     Ok(TransportConfig {
         store_id: identity.store,
@@ -118,6 +120,7 @@ fn transport_config(
         next_store: members.next_store,
         snapshot_dir: identity::snapshot_dir(&settings.dir),
         tls: Arc::default(),
+        poller: Arc::clone(&links.poller),
         options: TransportOptions {
             snapshot_bytes_per_second: settings.snapshot_max_bytes_per_second,
             ..TransportOptions::default()
@@ -177,14 +180,23 @@ fn bus_address(address: &StoreAddress) -> String {
 }
 
 /// The store thread's handle to the transport, which starts later. Until then messages are lost, which Raft tolerates.
-#[derive(Default)]
 pub(super) struct StoreLinks {
+    /// With it, the store thread reads the Raft messages of other nodes.
+    pub(super) poller: Arc<Poller>,
     standing: std::sync::OnceLock<ActiveTransport>,
     /// The routers for incoming messages. A message for a Region that is not here, or not yet, is lost.
     routers: RwLock<BTreeMap<RegionId, RaftRouter>>,
 }
 
 impl StoreLinks {
+    pub(super) fn new() -> std::io::Result<Arc<Self>> {
+        Ok(Arc::new(Self {
+            poller: Poller::new()?,
+            standing: std::sync::OnceLock::new(),
+            routers: RwLock::default(),
+        }))
+    }
+
     pub(super) fn add(&self, region: RegionId, router: &RaftRouter) {
         self.routers.write().insert(region, router.clone());
     }

@@ -283,7 +283,7 @@ impl Opener {
         raft: &Arc<dyn Engine>,
         reserve: Arc<Reserve>,
     ) -> std::io::Result<Self> {
-        let (links, tick) = (Arc::<StoreLinks>::default(), Duration::from_millis(TICK_MS));
+        let (links, tick) = (StoreLinks::new()?, Duration::from_millis(TICK_MS));
         let sync_interval =
             (settings.appendfsync == AppendFsync::EverySecond).then(|| Duration::from_secs(1));
         Ok(Self {
@@ -294,6 +294,7 @@ impl Opener {
                 tick,
                 sync_interval,
                 Arc::clone(&links) as _,
+                Arc::clone(&links.poller),
             )?,
             links,
             active_expire: Arc::new(AtomicBool::new(true)),

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use transport::{StartError, Transport, TransportOptions};
 
 use super::encryption::encrypt;
-use super::nodes::{Ports, Recorder, message, pair, until};
+use super::nodes::{Ports, Recorder, bounded, message, pair, until};
 use super::proxy::{Proxy, Rule};
 use super::wire::FOR_RAFT;
 
@@ -31,6 +31,32 @@ async fn two_stores_exchange_messages_of_any_size_in_order() {
     let received = two.seen.raft.lock();
     for (number, received) in (0..).zip(received.iter()) {
         assert_eq!(received, &message(one.id, two.id, number, &payload(number)));
+    }
+}
+
+#[tokio::test]
+async fn the_poller_reads_all_but_bulk_data() {
+    for change in [|_: &mut _| (), encrypt] {
+        let (one, two) = pair(change).await;
+        let mut count = 0;
+        let mut is_polled = async |payload: &[u8]| {
+            one.send(&two, count, payload);
+            count += 1;
+            until("the message", || two.seen.raft.lock().len() as u64 == count).await;
+            two.seen.polled.lock().last() == Some(&true)
+        };
+        for _ in 0..2 {
+            bounded("the poller", async { while !is_polled(b"small").await {} }).await;
+            assert!(!is_polled(&vec![7; 4 << 20]).await);
+        }
+        bounded("the poller", async { while !is_polled(b"small").await {} }).await;
+        one.send(&two, count, b"last");
+        one.transport.shutdown().await;
+        until("the last message", || {
+            two.seen.raft.lock().len() as u64 > count
+        })
+        .await;
+        assert_eq!(two.seen.numbers(), Vec::from_iter(0..=count));
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use os::poller::Poller;
 use parking_lot::Mutex;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::{RaftCmdResponse, RaftMessage, Request};
@@ -19,6 +20,9 @@ use transport::{
 
 /// Nothing here takes longer, however busy the machine is.
 const BOUND: Duration = Duration::from_secs(30);
+
+/// The name of the pollers' threads.
+const POLLER: &str = "poller";
 
 pub(crate) const SECRET: &[u8] = b"a cluster secret for the tests";
 pub(crate) const CLUSTER: [u8; 16] = *b"the test cluster";
@@ -48,6 +52,8 @@ type OnForward = Box<dyn Fn(Request, ForwardReply) + Send>;
 #[derive(Default)]
 pub(crate) struct Recorder {
     pub(crate) raft: Mutex<Vec<RaftMessage>>,
+    /// For each of those, whether the poller has read it.
+    pub(crate) polled: Mutex<Vec<bool>>,
     pub(crate) unreachable: Mutex<Vec<StoreId>>,
     pub(crate) gone: Mutex<Vec<StoreId>>,
     pub(crate) received: Mutex<Vec<(RaftMessage, ReceivedSnapshot)>>,
@@ -76,6 +82,8 @@ impl Handler for Recorder {
     }
 
     fn raft(&self, message: RaftMessage) {
+        let is_polled = std::thread::current().name() == Some(POLLER);
+        self.polled.lock().push(is_polled);
         self.raft.lock().push(message);
     }
 
@@ -197,6 +205,21 @@ pub(crate) fn options() -> TransportOptions {
     }
 }
 
+/// A poller with a thread, which ends after the last user.
+fn running_poller() -> Arc<Poller> {
+    let poller = Poller::new().expect("a poller");
+    let own = Arc::clone(&poller);
+    let run = move || {
+        while Arc::strong_count(&own) > 1 {
+            let timeout = Duration::from_millis(100);
+            own.wait(timeout, || false).expect("it can wait");
+        }
+    };
+    let thread = std::thread::Builder::new().name(POLLER.to_owned());
+    thread.spawn(run).expect("a thread");
+    poller
+}
+
 /// Bound ports, so that every node can know the addresses of all before any starts.
 pub(crate) struct Ports {
     listeners: Vec<Option<TcpListener>>,
@@ -237,6 +260,7 @@ impl Ports {
             next_store: StoreId(100),
             snapshot_dir: snapshots.path().to_owned(),
             tls: Arc::default(),
+            poller: running_poller(),
             options: options(),
         }
     }

@@ -215,6 +215,14 @@ impl FrameReader {
         &mut self.buffer
     }
 
+    /// The size of the frame that has begun to arrive; 0 until its header has.
+    pub(crate) fn announced_bytes(&self) -> usize {
+        match self.missing {
+            0 => 0,
+            missing => missing + self.buffer.len(),
+        }
+    }
+
     /// The next whole frame, or `None` until more has been read.
     pub(crate) fn next(&mut self, accepts: &[FrameKind]) -> Result<Option<Frame>, FrameError> {
         let Some(first) = self.buffer.first_chunk::<HEADER_BYTES>() else {

@@ -15,8 +15,8 @@
 //! | meeting | one per [`Transport::meet`] | a [`ClusterStanding`] | a [`ClusterStanding`] | `None` |
 //!
 //! If a connection is idle, the store thread writes a small message to it directly (`shortcut`). Every other message is queued and wakes
-//! the connection's task, which writes all queued messages with one system call. The task that reads an incoming message passes it to the
-//! [`Handler`].
+//! the connection's task, which writes all queued messages with one system call. Incoming Raft messages are read by the store thread, unless
+//! they are bulk data (`raft_receiver`). Whichever thread reads a message passes it to the [`Handler`].
 //!
 //! # Wire format
 //!
@@ -99,6 +99,7 @@ mod auth;
 mod connection;
 mod control_link;
 mod counters;
+mod direct_socket;
 mod directory;
 mod forward;
 mod forward_serve;
@@ -114,6 +115,7 @@ mod outbox;
 mod progress;
 mod pulse;
 mod raft_link;
+mod raft_receiver;
 mod round_trips;
 mod secrets;
 mod shortcut;
@@ -184,7 +186,7 @@ pub enum DialAnswer {
     Other,
 }
 
-/// Receives messages and events from the links. The links' tasks call it, so no method may block.
+/// Receives messages and events from the links. The links' tasks and the poller call it, so no method may block.
 pub trait Handler: Send + Sync + 'static {
     /// A raft message from a peer, in the order of its sending. Only heartbeats and votes may overtake other messages.
     fn raft(&self, message: RaftMessage);
@@ -313,6 +315,7 @@ impl Transport {
             handler,
             snapshot_dir: config.snapshot_dir,
             tls: config.tls,
+            poller: config.poller,
             shutdown: watch::Sender::new(false),
             tasks: Tasks::new(),
             pace: SnapshotPace::new(options.snapshot_bytes_per_second),

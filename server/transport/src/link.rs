@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use os::outbound::race;
+use os::poller::Poller;
 use os::tls::{LinkEncryption, Tls};
 use parking_lot::Mutex;
 use storage::ids::StoreId;
@@ -48,6 +49,7 @@ pub(crate) struct TransportContext {
     pub(crate) handler: Arc<dyn Handler>,
     pub(crate) snapshot_dir: std::path::PathBuf,
     pub(crate) tls: Arc<Tls>,
+    pub(crate) poller: Arc<Poller>,
     /// Becomes true once, at shutdown.
     pub(crate) shutdown: watch::Sender<bool>,
     pub(crate) tasks: Tasks,

@@ -22,7 +22,7 @@ use crate::handshake::{self, Dialer, HandshakeError};
 use crate::link::{FINISH_LIMIT, TransportContext};
 use crate::meeting;
 use crate::socket::LinkSocket;
-use crate::{LinkEvent, counters, forward_serve, raft_link, snapshot_receive};
+use crate::{LinkEvent, counters, forward_serve, raft_receiver, snapshot_receive};
 
 /// The pause after `accept` fails, for example without file descriptors. Otherwise the failure would repeat at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -119,12 +119,7 @@ impl Gate {
                     debug!("a meeting with {address} has failed: {error}");
                 }
             }
-            Ok((stream, caller)) => {
-                let (peer, purpose) = (caller.store, caller.purpose);
-                let mut connection =
-                    Connection::new(stream, peer, AuthRole::Acceptor, purpose, &context.options);
-                self.serve_peer(&caller, &mut connection).await;
-            }
+            Ok((stream, caller)) => self.serve_peer(&caller, stream).await,
             Err(HandshakeError::Left) => {
                 debug!("a connection from {address} was closed: this node was removed");
             }
@@ -160,7 +155,7 @@ impl Gate {
     }
 
     /// Serves an authenticated connection. It replaces the peer's older connection, which the peer has given up.
-    async fn serve_peer(&self, caller: &Dialer, connection: &mut Connection) {
+    async fn serve_peer(&self, caller: &Dialer, socket: LinkSocket) {
         let (peer, purpose) = (caller.store, caller.purpose);
         let replaced = Arc::new(Notify::new());
         // Each Region has its own connection for a snapshot: `snapshot_receive` knows which one is replaced.
@@ -193,11 +188,12 @@ impl Gate {
                 tokio::time::sleep(FINISH_LIMIT).await;
             }
         };
+        let mut silent_for = Duration::ZERO;
         let end = tokio::select! {
             // A replaced connection reads no more. Otherwise a request could arrive after one that was sent later, such as its dismissal.
             biased;
             () = replaced.notified() => LinkError::Replaced,
-            end = self.serve_purpose(purpose, connection) => end,
+            end = self.serve_purpose(caller, socket, &mut silent_for) => end,
             () = removed => LinkError::Removed,
         };
         let mut standing = self.standing.lock();
@@ -213,7 +209,6 @@ impl Gate {
         }
         let on_purpose = matches!(end, LinkError::Removed | LinkError::Shutdown);
         if purpose == LinkPurpose::Forward && is_last && !on_purpose {
-            let silent_for = connection.recent_silence();
             self.context
                 .handler
                 .on_link_event(peer, LinkEvent::Disconnected { silent_for });
@@ -228,13 +223,28 @@ impl Gate {
         }
     }
 
-    async fn serve_purpose(&self, purpose: LinkPurpose, connection: &mut Connection) -> LinkError {
+    /// Serves a connection until it fails. For a forwarding link, it sets `silent_for` to its [`Connection::recent_silence`].
+    async fn serve_purpose(
+        &self,
+        caller: &Dialer,
+        socket: LinkSocket,
+        silent_for: &mut Duration,
+    ) -> LinkError {
+        let (context, peer, purpose) = (&self.context, caller.store, caller.purpose);
+        let connect =
+            |socket| Connection::new(socket, peer, AuthRole::Acceptor, purpose, &context.options);
         match purpose {
             LinkPurpose::Raft | LinkPurpose::Control => {
-                raft_link::serve(&self.context, connection).await
+                let Err(end) = raft_receiver::serve(context, socket, peer, purpose).await;
+                end
             }
-            LinkPurpose::Forward => forward_serve::serve(&self.context, connection).await,
-            LinkPurpose::Snapshot => snapshot_receive::serve(&self.context, connection).await,
+            LinkPurpose::Forward => {
+                let mut connection = connect(socket);
+                let end = forward_serve::serve(context, &mut connection).await;
+                *silent_for = connection.recent_silence();
+                end
+            }
+            LinkPurpose::Snapshot => snapshot_receive::serve(context, &mut connect(socket)).await,
             LinkPurpose::Meeting => unreachable!("a meeting ends before it becomes a link"),
         }
     }

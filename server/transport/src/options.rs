@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use os::poller::Poller;
 use os::tls::Tls;
 use storage::ids::StoreId;
 use thiserror::Error;
@@ -37,6 +38,8 @@ pub struct TransportConfig {
     pub snapshot_dir: PathBuf,
     /// The TLS settings and certificates for the links.
     pub tls: Arc<Tls>,
+    /// Reads the incoming Raft messages. A thread must keep waiting on it.
+    pub poller: Arc<Poller>,
     /// Time-outs and bounds.
     pub options: TransportOptions,
 }

@@ -1,23 +1,21 @@
-//! Raft messages: one connection per direction and pair of nodes, in order, lost when they cannot be sent.
+//! Sends Raft messages: on one connection per direction and pair of nodes, in order, lost when they cannot be sent.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
+use bytes::Buf;
 use os::notifier::{self, Notifier};
 use parking_lot::Mutex;
 use prost::Message;
-use storage::ids::{RegionId, StoreId, Term};
-use storage::peer_storage::{LARGE_ENTRY_BYTES, LargeEntry};
+use storage::ids::StoreId;
 use storage::proto::command::RaftMessage;
-use storage::proto::raft::EntryType;
 use tokio::sync::Notify;
 use tracing::{error, warn};
 
 use crate::auth::LinkPurpose;
 use crate::connection::{Connection, IoEvent, LinkError};
 use crate::counters::MessageCounters;
-use crate::frame::{FrameError, FrameKind};
+use crate::frame::FrameKind;
 use crate::link::{FINISH_LIMIT, LinkDriver, TransportContext};
 use crate::options::TransportOptions;
 use crate::shortcut::Shortcut;
@@ -232,100 +230,15 @@ fn size_bytes(message: &RaftMessage) -> usize {
     ENVELOPE_BYTES + message.context.len() + entries + snapshot
 }
 
-/// The receiving side: hands every message to the handler, in order.
-pub(crate) async fn serve(context: &TransportContext, connection: &mut Connection) -> LinkError {
-    let nobody = Notify::new();
-    let run = async {
-        loop {
-            if connection.step(&nobody, true).await? == IoEvent::Read {
-                // The messages of one packet then share a turn of the store thread, and its fsync.
-                notifier::together(|| receive_all(context, connection))?;
-            }
-        }
-    };
-    let end: Result<(), LinkError> = tokio::select! {
-        end = run => end,
-        () = context.closing() => Err(LinkError::Shutdown),
-    };
-    end.expect_err("a link runs until an error")
-}
-
-fn receive_all(context: &TransportContext, connection: &mut Connection) -> Result<(), LinkError> {
-    while let Some(frame) = connection.next(&[FrameKind::Raft, FrameKind::Ping])? {
-        let payload = frame.payload;
-        let mut message = RaftMessage::decode(payload.clone())
-            .map_err(|_| FrameError::Payload(FrameKind::Raft))?;
-        if payload.len() >= LARGE_ENTRY_BYTES
-            && let Some(entry) = take_large(payload, &mut message)
-        {
-            context
-                .handler
-                .large_entry(RegionId(message.region_id), entry);
-        }
-        receive(context, connection.peer, message);
-    }
-    Ok(())
-}
-
-/// Prepares a message's large entry for the log, in the buffer in which it arrived.
-fn take_large(payload: Bytes, message: &mut RaftMessage) -> Option<LargeEntry> {
-    let message = message.message.as_mut()?;
-    let [entry] = &mut message.entries[..] else {
-        return None;
-    };
-    if entry.data.len() < LARGE_ENTRY_BYTES || entry.entry_type() != EntryType::EntryNormal {
-        return None;
-    }
-    let start = entry.data.as_ptr().addr() - payload.as_ptr().addr();
-    let place = start..start + entry.data.len();
-    // Nothing else may share the memory when the log's head is written there.
-    entry.data = Bytes::new();
-    entry.context = Bytes::copy_from_slice(&entry.context);
-    message.context = Bytes::copy_from_slice(&message.context);
-    let term = Term(entry.term);
-    let kept = match payload.try_into_mut() {
-        Ok(buffer) => match LargeEntry::new(buffer, place.clone(), term, &entry.context) {
-            Ok(large) => {
-                entry.data = large.data();
-                return Some(large);
-            }
-            Err(buffer) => buffer.freeze(),
-        },
-        Err(payload) => payload,
-    };
-    entry.data = kept.slice(place);
-    None
-}
-
-fn receive(context: &TransportContext, peer: StoreId, message: RaftMessage) {
-    if is_between(&message, peer, context.identity.store_id) {
-        context.handler.raft(message);
-    } else {
-        warn!("dropped a Raft message from node {peer}: it names the wrong sender or recipient");
-    }
-}
-
-/// Whether a message is from `from` and to `to`: a node may speak only for itself, and only to the receiver. Absent ids match.
-pub(crate) fn is_between(message: &RaftMessage, from: StoreId, to: StoreId) -> bool {
-    message
-        .from_peer
-        .as_ref()
-        .is_none_or(|peer| peer.store_id == from.get())
-        && message
-            .to_peer
-            .as_ref()
-            .is_none_or(|peer| peer.store_id == to.get())
-}
-
 #[cfg(test)]
-mod tests {
-    use bytes::BytesMut;
+pub(crate) mod tests {
+    use bytes::Bytes;
     use storage::proto::raft::{Entry, Message as Inner};
     use storage::proto::store::Peer;
 
     use super::*;
 
-    fn message(sizes: &[usize]) -> RaftMessage {
+    pub(crate) fn message(sizes: &[usize]) -> RaftMessage {
         let entries = sizes.iter().map(|&size| Entry {
             term: 3,
             index: 9,
@@ -353,33 +266,6 @@ mod tests {
                 ..Inner::default()
             }),
             ..RaftMessage::default()
-        }
-    }
-
-    #[test]
-    fn a_large_entry_is_not_copied_out_of_the_receive_buffer() {
-        for (sizes, is_shared, is_taken) in [
-            (&[LARGE_ENTRY_BYTES][..], false, true),
-            (&[LARGE_ENTRY_BYTES], true, false),
-            (&[LARGE_ENTRY_BYTES - 1], false, false),
-            (&[1, LARGE_ENTRY_BYTES], false, false),
-        ] {
-            let sent = message(sizes);
-            let mut frame = BytesMut::with_capacity(64 + sent.encoded_len());
-            frame.extend_from_slice(b"the head of the frame");
-            sent.encode(&mut frame).expect("there is room");
-            let payload = frame.split_off(21).freeze();
-            drop(frame);
-            let other = is_shared.then(|| payload.clone());
-            let arrived_at = payload.as_ptr_range();
-            let mut received = RaftMessage::decode(payload.clone()).expect("as it was encoded");
-            let taken = take_large(payload, &mut received);
-            assert_eq!(taken.is_some(), is_taken, "{sizes:?}");
-            assert_eq!(received, sent);
-            if let Some(large) = taken {
-                assert!(arrived_at.contains(&large.data().as_ptr()), "it is a copy");
-            }
-            assert!(other.is_none_or(|other| other == sent.encode_to_vec()));
         }
     }
 

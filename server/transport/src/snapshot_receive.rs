@@ -28,7 +28,7 @@ use crate::connection::{Connection, IoEvent, LinkError};
 use crate::frame::{FrameError, FrameKind};
 use crate::link::{FINISH_LIMIT, TransportContext};
 use crate::progress::{ProgressMeter, SnapshotProgress, of_region};
-use crate::raft_link::is_between;
+use crate::raft_receiver::is_between;
 
 /// The most chunks queued between socket and file: enough to keep reading while the file is synced. When the queue is full, reading stops,
 /// and TCP slows the sender down.

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::Duration;
 
 use os::link_health::LinkHealth;
@@ -145,6 +146,7 @@ impl StoreProcess {
             raft.clone(),
             tick,
             sync_interval,
+            Waker::noop().clone(),
         );
         Self {
             event_loop: Rc::new(RefCell::new(event_loop)),

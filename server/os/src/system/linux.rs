@@ -18,6 +18,7 @@ use rustix::event::PollFlags;
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::time::ClockId;
 
+pub(crate) use super::alarm::Alarm;
 pub(super) use super::epoll::until_closed;
 
 /// A monotonic clock that goes on while the machine is suspended.

@@ -24,6 +24,19 @@ pub const THREAD_USAGE: c_int = libc::RUSAGE_SELF;
 /// A poll for input reports this as soon as the other end has closed its sending half.
 pub(super) const HUNG_UP: PollFlags = PollFlags::HUP;
 
+/// The timeout of kqueue is exact, so it needs no timer.
+pub(crate) struct Alarm;
+
+impl Alarm {
+    pub(crate) fn new(_: &mio::Registry, _: mio::Token) -> io::Result<Self> {
+        Ok(Self)
+    }
+
+    pub(crate) fn set(&mut self, timeout: Duration) -> io::Result<Option<Duration>> {
+        Ok(Some(timeout))
+    }
+}
+
 /// The UUID that the system draws at each boot.
 pub fn boot_id() -> Option<String> {
     let (name, mut id) = (c"kern.bootsessionuuid", [0u8; 64]);

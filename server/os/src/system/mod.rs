@@ -3,6 +3,8 @@
 //! Linux is for production. macOS is for development, and gets plain substitutes. Those in `portable` run on Linux too, where the tests
 //! compare them with the originals. The crate `storage` does not depend on this one, and has its own substitutes.
 
+#[cfg(target_os = "linux")]
+mod alarm;
 mod arguments;
 #[cfg(target_os = "linux")]
 mod epoll;
@@ -26,7 +28,7 @@ cfg_select! {
 }
 
 pub use arguments::overwrite_arguments;
-pub(crate) use native::remap;
+pub(crate) use native::{Alarm, remap};
 pub use native::{BOOT_CLOCK, boot_id, input_from_memory, refuse_huge_pages, resident_bytes};
 pub use native::{COARSE_CLOCK, THREAD_USAGE, abstract_address, machine_bytes};
 pub use native::{send_stall, socket_buffer_bytes};

@@ -12,6 +12,7 @@
 //! | `anonymous` | TLS between nodes without certificates |
 //! | `authorities` | the trusted certificates |
 //! | `certificate` | the fields of a certificate |
+//! | `cipher` | the session of a link, apart from its socket |
 //! | `cipher_list` | OpenSSL's lists of cipher suites |
 //! | `expiry` | when this node's certificates expire |
 //! | `files` | PEM files |
@@ -28,6 +29,7 @@
 mod anonymous;
 mod authorities;
 mod certificate;
+mod cipher;
 mod cipher_list;
 mod expiry;
 mod files;
@@ -52,6 +54,7 @@ use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
 pub use anonymous::ChannelBinding;
+pub use cipher::Cipher;
 pub use expiry::Expiry;
 pub use links::{LinkEncryption, TlsLink};
 pub use material::Error;

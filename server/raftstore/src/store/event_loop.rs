@@ -7,8 +7,10 @@
 //! 3. Wait for [`EventLoop::time_to_sleep`], or until a message arrives.
 
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::Duration;
 
+use os::notifier::Notifier as _;
 use state_machine::Machine;
 use storage::engine::Engine;
 use storage::ids::RegionId;
@@ -17,12 +19,11 @@ use crate::apply::executor::DriverThread;
 use crate::log_writer::LogWriter;
 use crate::peer::Peer;
 use crate::peer::flow_control::large::SharedRoundTrip;
-use crate::queue::MpscQueue;
 use crate::store::StoreTransport;
 use crate::store::driver::{Driver, DriverOptions, RegionLinks};
 use crate::store::host::Host;
-use crate::store::inbox::WakeReason;
 use crate::store::timers::Timers;
+use crate::store::wakeups::Wakeups;
 use crate::time::LogicalTime;
 use crate::time::clock::Now;
 
@@ -34,8 +35,7 @@ pub struct EventLoop {
     pub(super) host: Arc<dyn Host>,
     pub(super) transport: Arc<dyn StoreTransport>,
     pub(super) raft: Arc<dyn Engine>,
-    pub(super) calls: Arc<MpscQueue<WakeReason>>,
-    taken_calls: Vec<WakeReason>,
+    pub(super) wakeups: Arc<Wakeups>,
     pub(super) running: Vec<Driver>,
     /// Drivers that have stopped, and wait for their last write.
     pub(super) stopping: Vec<Driver>,
@@ -53,21 +53,22 @@ pub struct EventLoop {
 }
 
 impl EventLoop {
-    /// A loop without Regions. With a `sync_interval`, it makes `raft` durable in the background that often.
+    /// A loop without Regions. With a `sync_interval`, it makes `raft` durable in the background that often. `waker` is called
+    /// when a message arrives.
     pub fn new(
         host: Arc<dyn Host>,
         transport: Arc<dyn StoreTransport>,
         raft: Arc<dyn Engine>,
         tick: Duration,
         sync_interval: Option<Duration>,
+        waker: Waker,
     ) -> Self {
         Self {
             timers: Timers::new(tick, host.uptime()),
             host,
             transport,
             raft,
-            calls: Arc::default(),
-            taken_calls: Vec::new(),
+            wakeups: Arc::new(Wakeups::new(waker)),
             running: Vec::new(),
             stopping: Vec::new(),
             writer: LogWriter::default(),
@@ -84,7 +85,7 @@ impl EventLoop {
     pub fn add(&mut self, peer: Peer, machine: Machine, options: DriverOptions) -> RegionLinks {
         let (driver, links) = Driver::new(self, peer, machine, options);
         self.running.push(driver);
-        self.calls.push(WakeReason::Mail);
+        self.wakeups.notify();
         links
     }
 
@@ -96,19 +97,29 @@ impl EventLoop {
 
     /// The time until the next round is due if no message arrives. It is zero if one has.
     pub fn time_to_sleep(&self) -> Duration {
-        match self.calls.is_empty() {
-            true => self.timers.wake.saturating_sub(self.host.uptime()),
-            false => Duration::ZERO,
+        match self.wakeups.is_due() {
+            true => Duration::ZERO,
+            false => self.timers.wake.saturating_sub(self.host.uptime()),
+        }
+    }
+
+    /// Call it after [`Self::finish_write`]. Makes a round due if that has left work that cannot wait for the planned end of the sleep.
+    pub(super) fn wake_if_needed(&self) {
+        let may_write = !self.writer.is_running();
+        let needs_round = |Driver { peer, .. }: &Driver| {
+            (may_write && peer.storage().has_staged())
+                || (self.sync_began_ns.is_none() && peer.needs_sync())
+                || (peer.due_ns()).is_some_and(|it| Duration::from_nanos(it) < self.timers.wake)
+        };
+        if !self.stopping.is_empty() || self.running.iter().any(needs_round) {
+            self.wakeups.notify();
         }
     }
 
     /// Passes the waiting messages and the ticks that are due to the Peers, and handles their Readies.
     pub fn round(&mut self) {
-        self.calls.take(&mut self.taken_calls, Duration::ZERO);
-        while let Some(call) = self.taken_calls.pop() {
-            if let WakeReason::Synced(took_ns) = call {
-                self.on_synced(took_ns);
-            }
+        if let Some(took_ns) = self.wakeups.take() {
+            self.on_synced(took_ns);
         }
         for driver in &mut self.running {
             driver.router.inbox.take(&mut driver.messages);

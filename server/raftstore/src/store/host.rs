@@ -6,8 +6,8 @@ use std::time::Duration;
 use storage::engine::Engine;
 use storage::peer_storage::DiskTask;
 
-use crate::queue::MpscQueue;
-use crate::store::inbox::{Inbox, StoreMessage, WakeReason};
+use crate::store::inbox::{Inbox, StoreMessage};
+use crate::store::wakeups::Wakeups;
 use crate::time::clock::{Now, Uptime};
 
 /// The process that runs an [`EventLoop`](crate::EventLoop). The server and the simulation implement it. No method may block.
@@ -54,21 +54,17 @@ enum Work {
     Sync {
         raft: Arc<dyn Engine>,
         began_ns: u64,
-        calls: Arc<MpscQueue<WakeReason>>,
+        wakeups: Arc<Wakeups>,
     },
     Task(DiskTask, Arc<Inbox>),
 }
 
 impl DiskJob {
-    pub(crate) fn sync(
-        raft: Arc<dyn Engine>,
-        began_ns: u64,
-        calls: Arc<MpscQueue<WakeReason>>,
-    ) -> Self {
+    pub(crate) fn sync(raft: Arc<dyn Engine>, began_ns: u64, wakeups: Arc<Wakeups>) -> Self {
         Self(Work::Sync {
             raft,
             began_ns,
-            calls,
+            wakeups,
         })
     }
 
@@ -87,10 +83,10 @@ impl DiskJob {
             Work::Sync {
                 raft,
                 began_ns,
-                calls,
+                wakeups,
             } => {
                 raft.sync()?;
-                calls.push(WakeReason::Synced(monotonic_ns().saturating_sub(began_ns)));
+                wakeups.report_synced(monotonic_ns().saturating_sub(began_ns));
             }
             Work::Task(task, inbox) => {
                 if let Some(result) = task.run() {

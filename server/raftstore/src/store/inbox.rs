@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use os::notifier::{self, Notifier};
+use os::notifier;
 use parking_lot::Mutex;
 use storage::ids::{LogIndex, StoreId, Term};
 use storage::peer_storage::{DiskResult, LargeEntry};
@@ -15,15 +15,7 @@ use crate::error::Error;
 use crate::peer::flow_control::{MAX_WAITING_PROPOSAL_BYTES, MAX_WAITING_RAFT_MESSAGES};
 use crate::peer::propose::Proposal;
 use crate::peer::read::Barrier;
-use crate::queue::MpscQueue;
-
-/// Why the event loop is woken.
-pub(crate) enum WakeReason {
-    /// An inbox has received a message, or a driver is new.
-    Mail,
-    /// The log was made durable in the background, which took this many nanoseconds.
-    Synced(u64),
-}
+use crate::store::wakeups::Wakeups;
 
 /// A message to a Region's driver.
 pub(crate) enum StoreMessage {
@@ -91,25 +83,18 @@ impl InboxState {
     }
 }
 
-impl Notifier for MpscQueue<WakeReason> {
-    fn notify(&self) {
-        self.push(WakeReason::Mail);
-    }
-}
-
 /// The messages that wait for one Region's driver.
-#[derive(Default)]
 pub(crate) struct Inbox {
     waiting: Mutex<InboxState>,
-    /// The store thread waits here for all Regions.
-    calls: Arc<MpscQueue<WakeReason>>,
+    /// Shared by all Regions.
+    wakeups: Arc<Wakeups>,
 }
 
 impl Inbox {
-    pub(crate) fn new(calls: Arc<MpscQueue<WakeReason>>) -> Self {
+    pub(crate) fn new(wakeups: Arc<Wakeups>) -> Self {
         Self {
             waiting: Mutex::default(),
-            calls,
+            wakeups,
         }
     }
 
@@ -157,7 +142,7 @@ impl Inbox {
         waiting.messages.extend(messages);
         drop(waiting);
         if is_first {
-            notifier::notify(&self.calls);
+            notifier::notify(&self.wakeups);
         }
     }
 

@@ -20,8 +20,8 @@ impl EventLoop {
         }
         (self.running.iter_mut()).for_each(|driver| driver.peer.sync_begins());
         let began_ns = *self.sync_began_ns.insert(self.host.monotonic_ns());
-        let (raft, calls) = (Arc::clone(&self.raft), Arc::clone(&self.calls));
-        self.host.start(DiskJob::sync(raft, began_ns, calls));
+        let (raft, wakeups) = (Arc::clone(&self.raft), Arc::clone(&self.wakeups));
+        self.host.start(DiskJob::sync(raft, began_ns, wakeups));
     }
 
     /// Handles the end of the sync.

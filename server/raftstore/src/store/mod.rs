@@ -12,6 +12,7 @@ mod runner;
 mod server_host;
 mod standby;
 mod timers;
+mod wakeups;
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -19,6 +20,7 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 use os::link_health::LinkHealth;
+use os::poller::Poller;
 use state_machine::Machine;
 use storage::engine::Engine;
 use storage::engine::reserve::Reserve;
@@ -78,17 +80,20 @@ pub struct RegionThreads {
 }
 
 impl StoreThread {
-    /// Starts the store thread, without Regions. With a `sync_interval`, it makes `raft` durable in the background that often.
+    /// Starts the store thread, without Regions. With a `sync_interval`, it makes `raft` durable in the background that often. The
+    /// thread reads the sockets of `poller`.
     pub fn start(
         raft: Arc<dyn Engine>,
         reserve: Arc<Reserve>,
         tick: Duration,
         sync_interval: Option<Duration>,
         transport: Arc<dyn StoreTransport>,
+        poller: Arc<Poller>,
     ) -> std::io::Result<Self> {
         let host = Arc::new(ServerHost::new(reserve)?);
-        let event_loop = EventLoop::new(host, transport, raft, tick, sync_interval);
-        let (runner, threads) = LoopRunner::start(event_loop)?;
+        let waker = Arc::clone(&poller).into();
+        let event_loop = EventLoop::new(host, transport, raft, tick, sync_interval, waker);
+        let (runner, threads) = LoopRunner::start(event_loop, poller)?;
         Ok(Self {
             runner,
             budget: Arc::default(),

@@ -32,11 +32,6 @@ impl EventLoop {
         self.writer.begin(peers, self.host.monotonic_ns())
     }
 
-    /// Whether [`Self::begin_write`] has anything to do.
-    pub(crate) fn has_staged(&self) -> bool {
-        !self.stopping.is_empty() || self.running.iter().any(|it| it.peer.storage().has_staged())
-    }
-
     /// Reports the end of a commit to the Peers, and handles the Readies that follow.
     pub fn finish_write(&mut self, commit: GroupCommit, result: storage::Result<bool>) {
         let now = self.host.now();

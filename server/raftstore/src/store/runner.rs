@@ -1,40 +1,45 @@
 //! Runs the event loop on threads. Whichever thread holds its lock drives the Peers.
 //!
-//! The store thread runs rounds, and commits what the Peers have staged. If the disk makes it wait, a [standby thread](super::standby)
-//! continues with the rounds, so heartbeats and elections do not depend on the disk.
+//! The store thread reads the Raft messages of other nodes, runs rounds, and commits what the Peers have staged. If the disk makes it wait,
+//! a [standby thread](super::standby) continues, so heartbeats and elections do not depend on the disk.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 
 use os::allocator;
+use os::notifier::Notifier as _;
+use os::poller::Poller;
 use parking_lot::{Mutex, MutexGuard};
 use storage::engine::Engine;
 
+use crate::fatal::fatal;
 use crate::log_writer::GroupCommit;
-use crate::queue::MpscQueue;
 use crate::store::event_loop::EventLoop;
-use crate::store::inbox::WakeReason;
 use crate::store::readies::Groups;
 use crate::store::standby::Standby;
+use crate::store::wakeups::Wakeups;
 use crate::threads::spawn;
 
 /// The event loop under its lock. Usually the store thread holds it. An I/O thread may take it for the proposals that it has gathered.
 pub(crate) struct LoopRunner {
     pub(crate) event_loop: Mutex<EventLoop>,
-    calls: Arc<MpscQueue<WakeReason>>,
+    wakeups: Arc<Wakeups>,
+    poller: Arc<Poller>,
     raft: Arc<dyn Engine>,
     standby: Standby,
     is_stopped: AtomicBool,
 }
 
 impl LoopRunner {
-    /// Starts the store thread and its standby. They end at [`Self::stop`].
+    /// Starts the store thread and its standby. They sleep in `poller`, and end at [`Self::stop`].
     pub(crate) fn start(
         event_loop: EventLoop,
+        poller: Arc<Poller>,
     ) -> std::io::Result<(Arc<Self>, [JoinHandle<()>; 2])> {
         let runner = Arc::new(Self {
-            calls: Arc::clone(&event_loop.calls),
+            wakeups: Arc::clone(&event_loop.wakeups),
+            poller,
             raft: Arc::clone(&event_loop.raft),
             event_loop: Mutex::new(event_loop),
             standby: Standby::default(),
@@ -50,8 +55,8 @@ impl LoopRunner {
     }
 
     pub(crate) fn stop(&self) {
-        self.is_stopped.store(true, Ordering::Relaxed);
-        self.calls.push(WakeReason::Mail);
+        self.is_stopped.store(true, Ordering::SeqCst);
+        self.wakeups.notify();
     }
 
     /// The body of both threads.
@@ -71,27 +76,27 @@ impl LoopRunner {
                 next = (standby.is_taken())
                     .then(|| event_loop.begin_write())
                     .flatten();
+                event_loop.wake_if_needed();
             }
         }
     }
 
     /// Runs rounds until the log has to be written. Returns that commit, and whether it will probably be slow. `None` means stop.
     fn run_until_write(&self) -> Option<(GroupCommit, bool)> {
-        // The last commit may have left work, so the first round does not wait.
-        loop {
+        let mut timeout = self.event_loop.lock().time_to_sleep();
+        while !self.is_stopped.load(Ordering::SeqCst) {
+            if let Err(error) = self.poller.wait(timeout, || self.wakeups.is_due()) {
+                fatal("cannot wait for other nodes", &error.into());
+            }
             allocator::collect_if_asked();
             let mut event_loop = self.event_loop.lock();
             event_loop.round();
             if let Some(commit) = event_loop.begin_write() {
                 return Some((commit, event_loop.writer.is_slow()));
             }
-            let timeout = event_loop.time_to_sleep();
-            drop(event_loop);
-            if self.is_stopped.load(Ordering::Relaxed) {
-                return None;
-            }
-            self.calls.wait(timeout);
+            timeout = event_loop.time_to_sleep();
         }
+        None
     }
 
     /// Does the store thread's work for the groups that [`EventLoop::propose_at_once`] accepts, including fsync and execution. The others
@@ -107,9 +112,7 @@ impl LoopRunner {
             // The store thread must be able to tick meanwhile, to notice that the disk hangs.
             let result = MutexGuard::unlocked(&mut event_loop, || commit.run(&*self.raft));
             event_loop.finish_write(commit, result);
-            if event_loop.has_staged() {
-                self.calls.push(WakeReason::Mail);
-            }
+            event_loop.wake_if_needed();
         }
     }
 }
