@@ -1,4 +1,4 @@
-//! Appends to the follower that commits do not need.
+//! The follower that commits and reads do not need.
 
 use storage::engine::Durability;
 use tests::sim::{Client, Options, Outcome, World};
@@ -65,6 +65,35 @@ fn a_batch_commits_its_entries_when_the_faster_follower_is_lost() {
         0,
         "it is the fastest now"
     );
+    world.converge();
+    world.assert_linearizable();
+}
+
+#[test]
+fn a_busy_leader_asks_only_the_faster_follower_to_confirm_reads_until_it_is_lost() {
+    let world = World::new(Options {
+        read_leases: false,
+        ..Options::new(1)
+    });
+    let leader = world.elect();
+    let (fast, slow) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    world.write(leader, 1, 7);
+    world.run_ms(500);
+    world.hold(leader, slow);
+    assert_eq!(world.read(leader, 1), Some(Some(7)));
+    while world.release_one() {}
+    world.run_ms(30);
+    world.kill(fast);
+
+    // The first round after a tick asks both followers, and the second one only the lost one.
+    let reads = [0; 2].map(|_| world.invoke(leader, 1, Client::Read));
+    while world.release_one() {}
+    let found = Some(Outcome::Value(Some(7)));
+    world.heal();
+    world.run_until(5, "the first read", |it| it.outcome(reads[0]) == found);
+    assert!(world.is_waiting(reads[1]));
+    world.run_ms(20);
+    assert_eq!(world.outcome(reads[1]), found, "the next tick asks both");
     world.converge();
     world.assert_linearizable();
 }

@@ -15,6 +15,7 @@ impl Peer {
             && self.pending_proposals.is_empty()
             && self.parked.is_empty()
             && self.reads.is_empty()
+            && !self.is_confirming()
             && self.catch_ups.is_empty()
             && !(self.is_leader() && self.is_changing())
             && self.storage().is_written()

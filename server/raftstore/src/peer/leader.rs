@@ -14,6 +14,7 @@
 use storage::ids::LogIndex;
 
 use crate::peer::Peer;
+use crate::peer::confirmers::Confirmers;
 use crate::peer::consistency::Consistency;
 use crate::peer::election::leadership::Tenure;
 use crate::peer::flow_control::LeaderFlow;
@@ -29,6 +30,7 @@ pub(super) struct LeaderState {
     pub(super) since_ns: u64,
     pub(super) followers: Followers,
     pub(super) heartbeats: Heartbeats,
+    pub(super) confirmers: Confirmers,
     pub(super) flow: LeaderFlow,
     pub(super) tenure: Tenure,
     pub(super) consistency: Consistency,
@@ -49,6 +51,7 @@ impl Peer {
             since_ns: now.monotonic_ns,
             followers: Followers::default(),
             heartbeats: Heartbeats::default(),
+            confirmers: Confirmers::default(),
             flow: LeaderFlow::default(),
             tenure: Tenure::new(now),
             consistency: Consistency::new(),

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `step`, `propose`, `read` | The inputs: messages, writes and reads |
 //! | `ready`, `persist`, `send`, `install`, `compact` | The outputs: Ready handling, messages, snapshots and log compaction |
-//! | `leader`, `followers`, `heartbeats`, `lease` | The state that lasts for one term of leadership, and the leader lease |
+//! | `leader`, `followers`, `heartbeats`, `confirmers`, `lease` | The state that lasts for one term of leadership, and the leader lease |
 //! | `election` | Leader election: timeouts, the policy for who should lead, and voters that may have lost the tail of their log |
 //! | `membership` | The bootstrap of a cluster, its identity, and later membership changes |
 //! | `flow_control` | When proposals become entries, and when entries are sent: windows, pacing and backpressure |
@@ -17,6 +17,7 @@ pub(crate) mod catch_up;
 pub(crate) mod clocks;
 mod commit_notices;
 mod compact;
+mod confirmers;
 mod consistency;
 pub mod cut;
 mod disk_tasks;

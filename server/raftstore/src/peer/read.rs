@@ -181,12 +181,17 @@ impl Peer {
         });
         let mut context = self.config.peer.get().to_be_bytes().to_vec();
         context.extend(id.to_be_bytes());
-        self.raft.read_index(context);
+        self.begin_read_round(context);
     }
 
     pub(crate) fn retry_reads(&mut self) {
+        let confirmers = self.leader.as_mut().map(|it| &mut it.confirmers);
+        let is_partial = confirmers.is_some_and(|it| {
+            it.is_busy = false;
+            it.is_partial
+        });
         if let Some(round) = self.reads.rounds.last_mut() {
-            round.ticks += 1;
+            round.ticks += if is_partial { RETRY_TICKS } else { 1 };
         }
         self.flush_reads();
     }

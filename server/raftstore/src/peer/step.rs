@@ -188,6 +188,7 @@ impl Peer {
             }
             MessageType::MsgHeartbeatResponse if is_to_leader => {
                 self.on_key_report(message.from, envelope);
+                self.note_confirmation(&message);
                 return self.step_heartbeat_response(message);
             }
             _ => {}
