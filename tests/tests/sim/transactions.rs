@@ -80,6 +80,8 @@ fn a_node_that_has_just_got_a_snapshot_decides_as_the_others() {
     swap_behind(options, |world, leader, other| {
         world.crash(other);
         world.write(leader, 2, 1);
+        // The log is kept for the followers that wait for their batch.
+        world.run_ms(20);
         world.checkpoint(leader);
         world.restart(other);
         world.run_until(200, "the snapshot is installed", |world| {

@@ -54,7 +54,7 @@ const OWN_TIMEOUT: Duration = Duration::from_millis(2);
 const WORKER_CHECKS_EVERY_BYTES: usize = 256 << 10;
 
 /// Postponed entries are executed at once from this size on. More would delay the acknowledgement of the next entry.
-const POSTPONED_MAX_BYTES: usize = 16 << 10;
+const POSTPONED_MAX_BYTES: usize = 32 << 10;
 
 /// Executes tasks on the driver's thread, or hands them to the worker.
 pub(crate) struct Executor {

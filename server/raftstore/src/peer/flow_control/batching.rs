@@ -1,8 +1,9 @@
 //! Batches the appends to followers that the next commit does not need.
 //!
 //! Waking a follower for a small entry, and syncing it there, costs more than the entry's work. So a busy leader sends each entry at once
-//! only to the fastest majority. The other voters get one append every `INTERVAL_NS`. If a fast follower stalls, one of these acknowledges
-//! first, and takes its place. A slow disk makes entries large anyway, and its syncs vary too much to rely on one follower.
+//! only to the fastest majority. The other voters get one append every `INTERVAL_NS`, or sooner if a commit is overdue. So if a fast
+//! follower stalls, one of these acknowledges first, and takes its place. A slow disk makes entries large anyway, and its syncs vary too much to
+//! rely on one follower.
 //!
 //! For Raft, that is only a slow network. A follower agrees in each response, unless its disk is slow, or clients of its node
 //! read or listen.
@@ -18,11 +19,14 @@ use raft::eraftpb::{Message, MessageType};
 use crate::peer::Peer;
 use crate::time::clock::Now;
 
-/// The time between two appends to such a follower. A commit waits this long at most for a fast follower that stalls.
-const INTERVAL_NS: u64 = 2_000_000;
+/// The time between two appends to such a follower.
+const INTERVAL_NS: u64 = 10_000_000;
+
+/// The time between two checks for an overdue commit. A commit waits up to twice as long for a fast follower that stalls.
+const CHECK_INTERVAL_NS: u64 = 2_000_000;
 
 /// A batch of this size leaves at once.
-const BATCH_BYTES: usize = 48 << 10;
+const BATCH_BYTES: usize = 128 << 10;
 
 /// After a read has waited for its Peer, a follower wants each entry at once for this long.
 pub(super) const AFTER_READ_NS: u64 = 1_000_000_000;
@@ -38,8 +42,11 @@ pub(super) struct Batching {
 #[derive(Default)]
 struct Follower {
     agrees: bool,
-    /// Appends wait until then.
-    due_ns: u64,
+    /// When the last batch has left.
+    sent_ns: u64,
+    /// The time of the next check, and the entry that should be committed by then.
+    check_ns: u64,
+    awaited_index: u64,
     batch: Option<Message>,
     bytes: usize,
 }
@@ -52,7 +59,7 @@ impl Follower {
             None => self.batch = Some(append),
             Some(batch)
                 if append.term == batch.term
-                    && append.index == batch.index + batch.entries.len() as u64
+                    && append.index == last_index(batch)
                     && bytes < BATCH_BYTES =>
             {
                 batch.commit = append.commit;
@@ -66,22 +73,38 @@ impl Follower {
 
     fn take(&mut self, now_ns: u64) -> Option<Message> {
         let batch = self.batch.take()?;
-        (self.due_ns, self.bytes) = (now_ns + INTERVAL_NS, 0);
+        (self.sent_ns, self.check_ns, self.bytes) = (now_ns, now_ns + CHECK_INTERVAL_NS, 0);
+        self.awaited_index = last_index(&batch);
         Some(batch)
+    }
+
+    /// Whether the batch has waited long enough, given the commit index.
+    fn is_due(&mut self, committed: u64, now_ns: u64) -> bool {
+        let Some(batch) = self.batch.as_ref().filter(|_| now_ns >= self.check_ns) else {
+            return false;
+        };
+        let is_overdue = committed < std::mem::replace(&mut self.awaited_index, last_index(batch));
+        let last_check_ns = self.sent_ns + INTERVAL_NS;
+        self.check_ns = last_check_ns.min(now_ns + CHECK_INTERVAL_NS);
+        is_overdue || now_ns >= last_check_ns
     }
 }
 
+fn last_index(append: &Message) -> u64 {
+    append.index + append.entries.len() as u64
+}
+
 impl Batching {
-    /// When the next batch must leave.
+    /// When the next batch may have to leave.
     pub(super) fn due_ns(&self) -> Option<u64> {
         let waiting = self.followers.values().filter(|it| it.batch.is_some());
-        waiting.map(|it| it.due_ns).min()
+        waiting.map(|it| it.check_ns).min()
     }
 
-    fn take_due(&mut self, now: Now) -> Option<Message> {
+    fn take_due(&mut self, committed: u64, now: Now) -> Option<Message> {
         let now_ns = now.monotonic_ns;
         self.followers.iter_mut().find_map(|(id, it)| {
-            let is_due = now_ns >= it.due_ns || !it.agrees || self.fastest.contains(id);
+            let is_due = it.is_due(committed, now_ns) || !it.agrees || self.fastest.contains(id);
             is_due.then(|| it.take(now_ns))?
         })
     }
@@ -101,7 +124,8 @@ impl Peer {
 
     /// Takes a batch that must leave now.
     pub(crate) fn take_due_batch(&mut self, now: Now) -> Option<Message> {
-        self.leader.as_mut()?.flow.batching.take_due(now)
+        let committed = self.raft.raft_log.committed;
+        self.leader.as_mut()?.flow.batching.take_due(committed, now)
     }
 
     /// Notes a response to an append of this leader's term. Call it before Raft sees the response.
@@ -135,7 +159,9 @@ impl Peer {
             true => follower.add(message),
             false => Some(message),
         };
-        match rest.is_some() || follower.bytes >= BATCH_BYTES || now.monotonic_ns >= follower.due_ns
+        match rest.is_some()
+            || follower.bytes >= BATCH_BYTES
+            || follower.is_due(self.raft.raft_log.committed, now.monotonic_ns)
         {
             true => [follower.take(now.monotonic_ns), rest],
             false => [None, None],
