@@ -71,8 +71,10 @@ fn a_leader_is_elected_although_a_vote_takes_longer_than_the_election_timeout() 
         let (world, old) = cluster(seed);
         (1..=3).for_each(|store| world.slow_disk(store, 700));
         (2..12).for_each(|value| world.write(old, 1, value));
+        let term = world.term(old);
         world.kill(old);
         let new = world.elect();
+        assert_eq!(world.term(new).get(), term.get() + 1, "no vote is split");
         assert_eq!(world.read(new, 1), Some(Some(11)));
     }
 }

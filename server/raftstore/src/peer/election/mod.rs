@@ -204,9 +204,12 @@ impl Election {
         wanted.clamp(least, MAX_GROWTH * least)
     }
 
+    /// The ticks that one election needs. The candidate syncs its vote, and then the voters do.
     fn spacing_ticks(&self, config: &PeerConfig) -> usize {
         let round_trips = config.ticks_of_us(3 * self.round_trip_us);
-        round_trips.clamp(SPACING_TICKS, config.election_ticks.max(SPACING_TICKS))
+        let syncs = config.ticks_of_us(2 * self.disk_us);
+        let spacing = round_trips.min(config.election_ticks).max(syncs);
+        spacing.max(SPACING_TICKS)
     }
 }
 
