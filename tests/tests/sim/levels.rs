@@ -245,3 +245,25 @@ fn all_nodes_of_an_upgraded_cluster_agree_on_its_identity() {
         assert_eq!(identities, [identities[0]; 4], "seed {seed}");
     }
 }
+
+#[test]
+fn a_follower_learns_the_level_from_a_snapshot_that_no_entry_follows() {
+    let world = World::new(Options {
+        log_retention_bytes: 0,
+        ..Options::new(1)
+    });
+    world.run_until(5_000, "a leader", |it| it.leader().is_some());
+    let leader = world.leader().expect("just elected");
+    let follower = leader % 3 + 1;
+    world.crash(follower);
+    world.run_ms(5_000);
+    assert!(world.level(leader) >= level::PREVIOUS);
+    world.checkpoint(leader);
+    let end = world.last_log_index(leader);
+    world.prefer(follower, 1);
+    world.restart(follower);
+    assert!(world.level(follower) < level::PREVIOUS);
+    world.run_until(5_000, "it leads", |it| it.leader() == Some(follower));
+    assert_eq!(world.snapshots_sent(), 1);
+    assert_eq!(world.last_log_index(follower), end.next());
+}

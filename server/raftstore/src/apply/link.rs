@@ -38,6 +38,8 @@ pub(crate) enum ApplyReport {
     AppliedSome(Option<Applied>),
     /// A checkpoint at this index is durable.
     Checkpointed(LogIndex),
+    /// The memory has been replaced by a snapshot. The report of that step follows.
+    Reopened(Applied),
     /// A step of a snapshot's installation has ended.
     Installed(storage::Result<()>),
 }

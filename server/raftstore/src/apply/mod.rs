@@ -675,6 +675,11 @@ impl<H: WorkerHost> ApplyWorker<H> {
             false => self.replacing = result.is_ok(),
             true => result = result.and_then(|()| self.reopen(step.take_values())),
         }
+        if step.is_last() && result.is_ok() {
+            let dataset = self.dataset().read();
+            let index = LogIndex(dataset.apply_state().applied_index);
+            (self.link).report(ApplyReport::Reopened(Applied::of(&dataset, index)));
+        }
         self.link.report(ApplyReport::Installed(result));
     }
 

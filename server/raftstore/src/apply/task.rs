@@ -119,13 +119,7 @@ impl CommittedEntry {
         machine.pressure().check(dataset);
         machine.waits().check(dataset)?;
         machine.events().gather(dataset);
-        Ok(Applied {
-            index,
-            now_ms: dataset.now_ms(),
-            checked: dataset.checked(),
-            level: dataset.level(),
-            has_slots: !dataset.shard().slots().is_empty(),
-        })
+        Ok(Applied::of(dataset, index))
     }
 }
 
@@ -149,6 +143,19 @@ pub struct Applied {
     pub level: Level,
     /// Whether the Region serves any slot there.
     pub has_slots: bool,
+}
+
+impl Applied {
+    /// The state of a data set that has executed the entries up to `index`.
+    pub(super) fn of(dataset: &Dataset, index: LogIndex) -> Self {
+        Self {
+            index,
+            now_ms: dataset.now_ms(),
+            checked: dataset.checked(),
+            level: dataset.level(),
+            has_slots: !dataset.shard().slots().is_empty(),
+        }
+    }
 }
 
 impl ApplyTask {

@@ -6,6 +6,7 @@ use raft::Ready;
 use storage::ids::LogIndex;
 use storage::peer_storage::InstallStep;
 
+use crate::apply::Applied;
 use crate::peer::Peer;
 use crate::peer::election::disk::DiskRoom;
 use crate::peer::persist::RETRY_NS;
@@ -60,6 +61,11 @@ impl Peer {
             }
             _ => result,
         }
+    }
+
+    /// Takes the level and the slots from a snapshot. In an idle Region, no entry may follow it for a long time.
+    pub(crate) fn on_reopened(&mut self, applied: Applied) {
+        self.executed = Some(applied);
     }
 
     pub(super) fn on_installed(&mut self, index: LogIndex, now: Now) {

@@ -145,7 +145,7 @@ impl Driver {
         let now = event_loop.host.now();
         let time = Arc::clone(&event_loop.time);
         peer.start(&machine, Arc::clone(&time), options.log_pin.clone(), now);
-        let inbox = Arc::new(Inbox::new(Arc::clone(&event_loop.calls)));
+        let inbox = Arc::new(Inbox::new(Arc::clone(&event_loop.wakeups)));
         let reports = Arc::clone(&inbox);
         let worker = WorkerLink::new(move |report| reports.push(StoreMessage::Worker(report)));
         let ((leader_tx, leader), (alive, driven)) = (watch::channel(None), bounded(0));
@@ -286,6 +286,7 @@ impl Driver {
                 let compacted = self.peer.on_checkpoint(index);
                 ("cannot compact the Raft log", compacted)
             }
+            ApplyReport::Reopened(applied) => return self.peer.on_reopened(applied),
             ApplyReport::Installed(result) => {
                 let noted = self.peer.on_install_step(result, now);
                 ("cannot install a snapshot", noted)
