@@ -71,7 +71,8 @@ impl<'c> PipelineRunner<'c> {
         match obstacle {
             None => at,
             Some(Obstacle::NoLease | Obstacle::Elsewhere | Obstacle::NeedsEntry) => {
-                if is_long_probe {
+                let is_script = reads[0].call().runs_script();
+                if is_long_probe && (!is_script || matches!(obstacle, Some(Obstacle::NeedsEntry))) {
                     self.session.unprobed_pipelines = UNPROBED_PIPELINES;
                 }
                 self.run_batch(at, &reads[answered..]).await
@@ -82,9 +83,13 @@ impl<'c> PipelineRunner<'c> {
     }
 
     /// Whether the request at `at` is a write with a probe, and begins a long pipeline. One real write among them needs an entry anyway.
+    /// The run of a script as a read counts as its probe.
     #[inline]
     fn begins_long_probe(&self, first: &Passed<'_, '_>, at: usize) -> bool {
-        self.pipeline.len() - at >= LONG_PIPELINE && first.call().probe().is_some()
+        let call = first.call();
+        let is_known_script =
+            || call.runs_script() && call.writes() && self.shared.known_scripts.has(first.args[1]);
+        self.pipeline.len() - at >= LONG_PIPELINE && (call.probe().is_some() || is_known_script())
     }
 
     /// Whether a write goes to the log without its probe, because that has lately been in vain, or would block this thread with the disk.
@@ -103,7 +108,7 @@ impl<'c> PipelineRunner<'c> {
                 .of_call(call)
                 .is_some_and(|region| region.memory().is_cold(self.session.db, key))
         };
-        regions.any(Region::may_be_cold) && call.keys().any(is_cold)
+        regions.any(Region::may_be_cold) && !call.runs_script() && call.keys().any(is_cold)
     }
 
     /// The proof for [`Self::run_reads`] with `read-leases no`. [`ReadProof::Lease`] then fails, unless this node is the only voter.
