@@ -187,8 +187,9 @@ pub const ALL_SETTINGS: Level = Level(18);
 /// From here on nodes send each other only typed calls. Execution is not affected.
 pub const TYPED_CALLS: Level = Level(18);
 
-/// From here on a script may carry the version of the users, even if it turns out to only read. Execution is not affected.
-pub const CHECKED_SCRIPTS: Level = Level(18);
+/// From here on a blocking command may ask for a check of its users. So may a script, even if it turns out to only read. Execution is
+/// not affected.
+pub const CHECKED_USERS: Level = Level(18);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -11,7 +11,9 @@ fn send(client: &mut Client, command: &str) {
 }
 
 /// Each way to use the key `key` that may run before the users are confirmed.
-const UNCONFIRMED: [&str; 9] = [
+const UNCONFIRMED: [&str; 11] = [
+    "BLPOP key 0",
+    "BLMOVE allowed key LEFT LEFT 0",
     "WATCH key",
     "MULTI\r\nINCR allowed\r\nSET key new\r\nEXEC",
     "SET key new",
@@ -22,6 +24,9 @@ const UNCONFIRMED: [&str; 9] = [
     "MULTI\r\nGETSET key new\r\nEXEC",
     "MULTI\r\nGET key\r\nEXEC",
 ];
+
+/// The value of `key`, as [`replies_to`] would show it.
+const OLD: &str = "b\"old\"";
 
 /// A connection of the user `app` for each of [`UNCONFIRMED`].
 fn clients_of_app(node: &Server) -> [(Client, &'static str); UNCONFIRMED.len()] {
@@ -55,6 +60,7 @@ fn a_leader_answers_nothing_that_no_majority_confirms() {
             "EVAL \"return redis.call('GET', KEYS[1])\" 1 key",
         ),
         (&["PING"], "MULTI\r\nGET key\r\nEXEC"),
+        (&["PING"], "BLPOP empty 0.01"),
         (&["READONLY"], "GET key"),
         (&["CLIENT", "STALENESS", "60000"], "SET key new NX"),
     ];
@@ -110,7 +116,7 @@ fn a_follower_runs_no_command_with_outdated_users() {
         for (mut client, command) in clients {
             let reply = replies_to(&mut client, command);
             let is_refused = reply.contains("NOPERM") || reply.contains("EXECABORT");
-            assert!(is_refused && !reply.contains("old"), "{command}: {reply}");
+            assert!(is_refused && !reply.contains(OLD), "{command}: {reply}");
         }
         assert_eq!(say(leader, "EXISTS allowed"), "0");
         shows(leader, "GET key", "old");
@@ -135,7 +141,7 @@ fn a_deposed_leader_runs_no_command_with_outdated_users() {
     for (mut client, command) in clients {
         let reply = replies_to(&mut client, command);
         assert!(
-            reply.contains("Error") && !reply.contains("old"),
+            reply.contains("Error") && !reply.contains(OLD),
             "{command}: {reply}"
         );
     }
@@ -157,11 +163,12 @@ fn writes_enter_the_log_before_any_follower_has_answered() {
     let followers = [1, 2].map(|nth| &cluster.nodes[(at + nth) % 3]);
     for commands in [
         "SADD written member",
+        "BLPOP jobs 0",
         "EVAL \"return redis.call('INCR', KEYS[1])\" 1 counter",
         "MULTI\r\nINCR counter\r\nPUBLISH news text\r\nEXEC",
         "INCR counter\r\nMULTI\r\nINCR counter\r\nEXEC",
     ] {
-        assert_eq!(client.text(&["SET", "settled", "yes"]), "OK");
+        assert_ne!(client.text(&["LPUSH", "jobs", "job"]), "0");
         let before = observer.info("raft", "raft_last_index");
         followers.iter().for_each(|it| it.pause());
         send(&mut client, commands);

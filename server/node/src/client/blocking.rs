@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use base::session::{ReplyMode, Session};
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use os::system::{has_hung_up, was_reset};
 use resp::Writer;
@@ -58,8 +59,8 @@ enum Ending {
 }
 
 impl<'c> PipelineRunner<'c> {
-    /// Runs a command that may wait.
-    pub(super) async fn run_blocking(&mut self, at: usize, first: &Passed<'_, 'c>) {
+    /// Runs a command that may wait. Returns false if it has done nothing, because its [users](Self::unconfirmed) were not confirmed.
+    pub(super) async fn run_blocking(&mut self, at: usize, first: &Passed<'_, 'c>) -> bool {
         let shared = self.shared;
         let (mark, id) = (self.out.len(), first.entry.id);
         let client = Arc::clone(&self.session.client);
@@ -69,13 +70,15 @@ impl<'c> PipelineRunner<'c> {
         if first.command.handler.writes(&first.args) {
             self.has_written.set(true);
         }
-        let final_read = OnceCell::new();
+        let (final_read, unconfirmed) = (OnceCell::new(), Cell::new(self.unconfirmed));
         let answered = {
             let _waits = client.blocked.begin(first.timeout_ms() != Some(0));
             let waits = WaitingConnection {
                 shared,
                 session: self.session,
                 ending: Cell::new(None),
+                unconfirmed: &unconfirmed,
+                is_refused: Cell::new(false),
                 final_read: &final_read,
             };
             let outcome = waits.wait_beside(self.stream, first).await;
@@ -83,13 +86,22 @@ impl<'c> PipelineRunner<'c> {
                 WaitCleanup::Answer(outcome) => {
                     outcome.map(|reply| reply.ok_or(client.blocked.has_error()))
                 }
-                WaitCleanup::Sent(bytes) => return self.count_wait(id, at, bytes, None),
+                WaitCleanup::Sent(bytes) => {
+                    self.count_wait(id, at, bytes, None);
+                    return true;
+                }
                 WaitCleanup::Close => {
                     self.session.closing = true;
-                    return;
+                    return true;
                 }
             }
         };
+        match (self.unconfirmed, &answered) {
+            (Some(_), Err(failure)) if *failure == Failure::unconfirmed_users() => return false,
+            (Some(_), _) if unconfirmed.get().is_none() => self.session.login.confirm(),
+            (Some(_), Ok(Ok(response))) => self.confirm_login_by(response),
+            _ => {}
+        }
         let answered = match (answered, final_read.get()) {
             (Ok(Err(false)), Some(batch)) if revoked(shared, self.session, first).is_none() => {
                 read(shared, self.session, batch).await.map(Ok)
@@ -106,7 +118,8 @@ impl<'c> PipelineRunner<'c> {
             Ok(Err(false)) => match revoked(shared, self.session, first) {
                 Some(error) => {
                     users::follow(shared, self.session, false);
-                    return self.refuse(&first.args, &error);
+                    self.refuse(&first.args, &error);
+                    return true;
                 }
                 None => out.null_array(),
             },
@@ -118,6 +131,7 @@ impl<'c> PipelineRunner<'c> {
             shared.store.counters.add_error(Some(id), false, error);
         }
         self.count_wait(id, at, self.out.len() - mark, times);
+        true
     }
 
     fn count_wait(&mut self, id: usize, at: usize, reply_bytes: usize, times: Option<WriteTimes>) {
@@ -154,6 +168,10 @@ struct WaitingConnection<'w> {
     shared: &'w Arc<Shared>,
     session: &'w Session,
     ending: Cell<Option<Ending>>,
+    /// The version of the users that has allowed the command, until the leader confirms it.
+    unconfirmed: &'w Cell<Option<u64>>,
+    /// The leader has not confirmed it.
+    is_refused: Cell<bool>,
     /// For a read with a [cursor](commands::waiting::ReadCursor): the read that replaces the null reply.
     final_read: &'w OnceCell<Box<CommandBatch>>,
 }
@@ -167,7 +185,7 @@ impl WaitingConnection<'_> {
         first: &Passed<'_, '_>,
     ) -> BlockingResult {
         let client = &self.session.client;
-        let mut outcome = pin!(self.wait(first));
+        let mut outcome = pin!(self.wait_and_confirm(first));
         let ending = loop {
             tokio::select! {
                 biased;
@@ -337,6 +355,46 @@ impl WaitingConnection<'_> {
         Ok(Continue(Box::new(batch)))
     }
 
+    /// [`Self::wait`], while the leader confirms the users if it has yet to. If it does not, the client leaves the queue.
+    async fn wait_and_confirm(&self, first: &Passed<'_, '_>) -> BlockingResult {
+        let (shared, mut waiting, mut has_left) = (self.shared, pin!(self.wait(first)), false);
+        if let Some(version) = self.unconfirmed.get() {
+            let mut confirmation = Box::pin(users::try_confirm(shared));
+            let has_answered = tokio::select! {
+                biased;
+                outcome = &mut waiting => match outcome {
+                    Ok(None) => {
+                        has_left = true;
+                        confirmation.await
+                    }
+                    outcome => return outcome,
+                },
+                has_answered = &mut confirmation => has_answered,
+            };
+            match has_answered && shared.store.has_users_without_pause(version) {
+                true => self.unconfirmed.set(None),
+                false => self.is_refused.set(true),
+            }
+        }
+        let outcome = match has_left {
+            true => Ok(None),
+            false => waiting.await,
+        };
+        let is_refused = match &outcome {
+            Ok(found) => found.is_none() && self.is_refused.get(),
+            Err(failure) => *failure == Failure::unconfirmed_users(),
+        };
+        if !is_refused {
+            return outcome;
+        }
+        // The command runs again, unless the client has stopped waiting.
+        let client = &self.session.client;
+        match self.ending.get().is_some() || client.until_released().now_or_never().is_some() {
+            true => Ok(None),
+            false => Err(Failure::unconfirmed_users()),
+        }
+    }
+
     async fn wait(&self, first: &Passed<'_, '_>) -> BlockingResult {
         let shared = self.shared;
         let batch = match Box::pin(self.prepare(first)).await? {
@@ -350,11 +408,15 @@ impl WaitingConnection<'_> {
             tokio::select! {
                 biased;
                 () = client.until_released() => {}
-                () = until(|| self.ending.get().is_some()) => {}
+                () = until(|| self.ending.get().is_some() || self.is_refused.get()) => {}
                 () = until(|| revoked(shared, self.session, first).is_some()) => {}
             }
         };
-        match shared.regions.wait(&batch, timeout, &released).await? {
+        match shared
+            .regions
+            .wait(&batch, timeout, &released, self.unconfirmed)
+            .await?
+        {
             Some(_) if batch.reads_only() && batch.request.tracks_reads => {}
             found => return Ok(found),
         }

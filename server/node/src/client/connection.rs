@@ -130,6 +130,8 @@ struct Interrupted {
     at: usize,
     /// How the parsing of the round has ended.
     parsed: Result<(), resp::ProtocolError>,
+    /// The version of the users that has allowed that request, if it is not confirmed.
+    unconfirmed: Option<u64>,
 }
 
 struct ClientConnection<S> {
@@ -173,7 +175,7 @@ impl<S: Socket> ClientConnection<S> {
             };
             self.pipeline.release_before(round.at);
             self.release_output()?;
-            round.at = Box::pin(self.run_waiting()).await?;
+            round.at = Box::pin(self.run_waiting(round.unconfirmed)).await?;
             interrupted = Some(round);
         }
     }
@@ -194,6 +196,8 @@ impl<S: Socket> ClientConnection<S> {
                 return Ok(Break(closed_by));
             }
             loop {
+                // If the command has not run, it takes the usual way now.
+                let tried = interrupted.is_some().then_some(0);
                 let (at, parsed) = match interrupted.take() {
                     Some(round) => (round.at, round.parsed),
                     None => {
@@ -208,8 +212,12 @@ impl<S: Socket> ClientConnection<S> {
                         (0, parsed)
                     }
                 };
-                if let Some(at) = self.run_requests(&client, at).await? {
-                    return Ok(Continue(Interrupted { at, parsed }));
+                if let Some((at, unconfirmed)) = self.run_requests(&client, at, tried).await? {
+                    return Ok(Continue(Interrupted {
+                        at,
+                        parsed,
+                        unconfirmed,
+                    }));
                 }
                 if self.session.closing {
                     return Ok(Break(ClosedBy::Server));
@@ -372,12 +380,19 @@ impl<S: Socket> ClientConnection<S> {
         )
     }
 
-    /// Runs the parsed requests from `at` on, and sends their replies. Stops before a command that may wait, and returns its position.
-    async fn run_requests(&mut self, client: &Client, mut at: usize) -> io::Result<Option<usize>> {
+    /// Runs the parsed requests from `at` on, and sends their replies. Stops before a command that may wait, and returns its position and
+    /// [`PipelineRunner::unconfirmed`]. `tried` is as in [`PipelineRunner::tried`].
+    async fn run_requests(
+        &mut self,
+        client: &Client,
+        mut at: usize,
+        tried: Option<usize>,
+    ) -> io::Result<Option<(usize, Option<u64>)>> {
         loop {
-            let mut must_wait = false;
+            let (mut must_wait, mut unconfirmed) = (false, None);
             if at < self.pipeline.len() && !self.session.closing {
                 let mut runner = self.runner();
+                runner.tried = tried;
                 client.note_busy(true);
                 if runner.begin_answering() {
                     tokio::select! {
@@ -390,7 +405,7 @@ impl<S: Socket> ClientConnection<S> {
                     at = runner.run(at) => at,
                     () = client.until_killed() => return Err(killed()),
                 };
-                must_wait = runner.must_wait;
+                (must_wait, unconfirmed) = (runner.must_wait, runner.unconfirmed);
                 client.note_busy(must_wait);
             }
             self.flush().await?;
@@ -402,15 +417,16 @@ impl<S: Socket> ClientConnection<S> {
                 return Ok(None);
             }
             if must_wait {
-                return Ok(Some(at));
+                return Ok(Some((at, unconfirmed)));
             }
         }
     }
 
     /// Runs the first command of the round, which may wait. Returns the position of the next request.
-    async fn run_waiting(&mut self) -> io::Result<usize> {
+    async fn run_waiting(&mut self, unconfirmed: Option<u64>) -> io::Result<usize> {
         let client = Arc::clone(&self.session.client);
         let mut runner = self.runner();
+        runner.unconfirmed = unconfirmed;
         let next = tokio::select! {
             biased;
             next = runner.run_waiting(0) => next,

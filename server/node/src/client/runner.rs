@@ -57,6 +57,8 @@ pub struct PipelineRunner<'c> {
     pub(crate) arrival: users::Arrival,
     /// The version of the users that has allowed the present request, if that [may not be the newest](super::unconfirmed).
     pub(super) unconfirmed: Option<u64>,
+    /// The last request that was tried with unconfirmed users.
+    pub(super) tried: Option<usize>,
     /// The replies so far are to be sent now, because the next command may take long.
     pub(super) must_flush: bool,
     /// The next command may wait for ever. It has passed all checks, and is left for [`Self::run_waiting`].
@@ -86,6 +88,7 @@ impl<'c> PipelineRunner<'c> {
             has_written: false.into(),
             arrival: users::Arrival::default(),
             unconfirmed: None,
+            tried: None,
             must_flush: false,
             must_wait: false,
             subscribing: None,
@@ -99,8 +102,6 @@ impl<'c> PipelineRunner<'c> {
         let (mut chosen, mut subscribed) = (None, None);
         // Whether the leader has confirmed the users for the present command, or why it has not.
         let (mut is_confirmed, mut no_leader) = (false, None);
-        // The last request that was tried with unconfirmed users.
-        let mut tried = None;
         let (shared, from) = (self.shared, at);
         self.batch_stats.restart();
         while at < self.pipeline.len() && self.may_go_on() {
@@ -110,7 +111,7 @@ impl<'c> PipelineRunner<'c> {
             self.unconfirmed = None;
             let next = if must_confirm
                 && no_leader.is_none()
-                && tried.replace(at) != Some(at)
+                && self.tried.replace(at) != Some(at)
                 && let Some(next) = self.pass_unconfirmed(at)
             {
                 next
@@ -172,12 +173,17 @@ impl<'c> PipelineRunner<'c> {
         at
     }
 
-    /// Runs the command at which [`Self::run`] has stopped with `must_wait`. Returns the position of the next request.
+    /// Runs the command at which [`Self::run`] has stopped with `must_wait`. Returns the position of the next request, which is `at` if the
+    /// command has not run.
     pub(super) async fn run_waiting(&mut self, at: usize) -> usize {
         let mark = self.out.len();
         self.batch_stats.restart();
         match &gate(self.shared, self.session, self.pipeline.args(at)) {
-            Dispatch::Data(blocking) => self.run_blocking(at, blocking).await,
+            Dispatch::Data(blocking) => {
+                if !self.run_blocking(at, blocking).await {
+                    return at;
+                }
+            }
             Dispatch::Admin(entry, command, args) => self.run_admin(entry, command, args).await,
             // For example, a pause has just begun.
             _ => return at,

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | reads and WATCH | the leader is asked meanwhile, and the replies count only if nothing has changed |
 //! | writes, also scripts and transactions | they carry the version of the users that has allowed them, and the leader refuses them if it knows a newer one |
+//! | blocking writes | the same version. The leader is asked meanwhile, because only its answer lets the client wait on, or get a null reply |
 //! | MULTI, and queued commands that are not the last of their pipeline | their EXEC, which aborts if one of them is forbidden |
 //!
 //! If that fails, nothing has run. The node then confirms its users, and the commands take the usual way.
@@ -12,6 +13,7 @@ use base::session::{Multi, MultiQueue, Reads, ReplyMode};
 use futures_util::future::join;
 use state_machine::Call;
 use storage::level;
+use storage::proto::command::RaftCmdResponse;
 
 use super::dispatch::{Dispatch, Passed, gate};
 use super::runner::PipelineRunner;
@@ -31,10 +33,11 @@ impl<'c> PipelineRunner<'c> {
         }
         let next = gate(self.shared, self.session, self.pipeline.args(at));
         let may_run = match (&self.session.multi, &next) {
+            (Multi::No, Dispatch::Data(first)) if first.timeout_ms().is_some() => {
+                self.is_plain_wait(first)
+            }
             (Multi::No, Dispatch::Data(first)) => {
-                first.timeout_ms().is_none()
-                    && upload::position(first.call()).is_none()
-                    && !self.leader_takes_usual_way(first)
+                upload::position(first.call()).is_none() && !self.leader_takes_usual_way(first)
             }
             (Multi::Queueing(queue), Dispatch::Transaction(_, Verb::Exec, _)) => {
                 self.is_plain_and_allowed(queue)
@@ -75,6 +78,16 @@ impl<'c> PipelineRunner<'c> {
                 .is_some_and(|it| it.leads() && !self.reader(&it).would_write(&*it, call)),
             false => !regions.is_sharded() && regions.root().leads(),
         }
+    }
+
+    /// Whether a blocking command gets its element from the log of one Region, and no monitor would see it twice.
+    fn is_plain_wait(&self, first: &Passed<'_, '_>) -> bool {
+        let (shared, call) = (self.shared, first.call());
+        call.writes()
+            && first.command.traits.cursor.is_none()
+            && !shared.regions.crosses_regions(call)
+            && !shared.store.called.monitors().is_any()
+            && shared.regions.root().level() >= level::CHECKED_USERS
     }
 
     /// Whether a transaction has data commands, and otherwise only messages, and its user may still run them all.
@@ -123,7 +136,7 @@ impl<'c> PipelineRunner<'c> {
                 && call.writes()
                 && batch.request.transaction.is_none()
                 && !shared.store.called.monitors().is_any()
-                && shared.regions.root().level() >= level::CHECKED_SCRIPTS
+                && shared.regions.root().level() >= level::CHECKED_USERS
         };
         let is_special =
             |call: Call<'_>| !builder::is_ordinary(&shared.regions, call) && !is_plain_script(call);
@@ -132,17 +145,21 @@ impl<'c> PipelineRunner<'c> {
 
     /// Whether the outcome of a write with a version goes to the client.
     fn is_final_write(&mut self, ran: &RouteResult) -> bool {
-        // A leader says BUSY without a proof that it leads.
-        if ran
-            .as_ref()
-            .is_ok_and(|it| !it.replies.starts_with(b"-BUSY "))
-        {
-            self.session.login.confirm();
+        if let Ok(response) = ran {
+            self.confirm_login_by(response);
         }
         matches!(
             ran,
             Ok(_) | Err(Failure::Unknown | Failure::Refused(Refusal::NoLeader(_)))
         )
+    }
+
+    /// Confirms the login, because the leader has answered a write with a version.
+    pub(super) fn confirm_login_by(&mut self, response: &RaftCmdResponse) {
+        // A leader says BUSY without a proof that it leads.
+        if !response.replies.starts_with(b"-BUSY ") {
+            self.session.login.confirm();
+        }
     }
 
     /// After a confirmation: whether the users still have this version, and there is no pause. Then the login is confirmed too.

@@ -38,6 +38,11 @@ pub enum Failure {
 pub const AGAIN: Failure = Failure::TryAgain { leader: None };
 
 impl Failure {
+    /// The refusal of a write whose users were not confirmed. No client sees it: the client's node confirms them, and sends the write again.
+    pub(crate) fn unconfirmed_users() -> Self {
+        Self::Refused(Refusal::Remote("the users may have changed".to_owned()))
+    }
+
     /// Whether nothing of a request has run, and its other parts may succeed without the refused one.
     pub fn may_be_for_one_part(&self) -> bool {
         matches!(self, Self::Refused(refusal) if !matches!(refusal, Refusal::NoLeader(_)))

@@ -50,7 +50,11 @@ impl Region {
         if !std::mem::take(&mut request.checks_users) {
             return true;
         }
-        let version = std::mem::take(&mut request.users_version);
+        // The queue needs the version of a blocked client, to notice that its permission ends.
+        let version = match request.waiting {
+            Some(_) => request.users_version,
+            None => std::mem::take(&mut request.users_version),
+        };
         self.is_settled_leader() && self.store.has_users_without_pause(version)
     }
 

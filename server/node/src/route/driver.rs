@@ -24,7 +24,6 @@ use super::sender::{
     Action, Destination, Event, ForwardEvent, Forwarded, LeaderRetry, Listen, NodeView, Purpose,
     RequestSender, Route, SentRequest,
 };
-use super::serve::UNCONFIRMED_USERS;
 use super::{Regions, RouteResult, Target, wait};
 use crate::region::Region;
 use crate::region::batch::{self, CommandBatch};
@@ -447,9 +446,7 @@ async fn run_here(sender: &Sender<'_>) -> RouteResult {
     if batch.request.checks_users {
         return match region.write_checking_users(batch.clone()).await {
             Some(written) => Ok(written?),
-            None => Err(Failure::Refused(Refusal::Remote(
-                UNCONFIRMED_USERS.to_owned(),
-            ))),
+            None => Err(Failure::unconfirmed_users()),
         };
     }
     Ok(match batch.reads_only() {

@@ -17,11 +17,8 @@ use transport::{ForwardError, ForwardReply, LinkRoom};
 use super::Regions;
 use super::wait::still_waiting;
 use crate::region::batch::{BatchProperties, CommandBatch};
-use crate::region::failure::{Refusal, to_forward_error};
+use crate::region::failure::{Failure, Refusal, to_forward_error};
 use crate::region::{Region, WaitTimes, header_of};
-
-/// The refusal of a write whose users were not confirmed. No client sees it: the client's node confirms them, and sends the write again.
-pub(super) const UNCONFIRMED_USERS: &str = "the users may have changed";
 
 impl Regions {
     /// Proposes a request without data commands.
@@ -48,7 +45,7 @@ impl Regions {
         }
         let users_version = request.checks_users.then_some(request.users_version);
         if !region.check_users(&mut request) {
-            return reply(Err(unconfirmed_users()));
+            return reply(Err(Failure::unconfirmed_users().into()));
         }
         let (arrived_ns, db) = (monotonic_ns(), request.db);
         let properties = match BatchProperties::of(&request) {
@@ -101,7 +98,7 @@ impl Regions {
                     Ok(Some(_))
                         if users_version.is_some_and(|it| !store.has_users_without_pause(it)) =>
                     {
-                        reply(Err(unconfirmed_users()))
+                        reply(Err(Failure::unconfirmed_users().into()))
                     }
                     Ok(Some(replies)) => reply(Ok(response(replies, db))),
                     Err(error) => reply(Err(to_forward_error(error))),
@@ -142,12 +139,6 @@ impl Regions {
         let mut out = Writer::new(&mut refused, state_machine::protocol(request.protocol));
         (0..replies).for_each(|_| out.error(&error.to_string()));
         Some(refused.freeze())
-    }
-}
-
-fn unconfirmed_users() -> ForwardError {
-    ForwardError::Refused {
-        reason: UNCONFIRMED_USERS.to_owned(),
     }
 }
 

@@ -6,6 +6,7 @@
 //! A look has no effect. So it may end at any time and in any way, and nothing is put back for it.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
@@ -55,7 +56,9 @@ impl Regions {
                         Sender::new(Cow::Borrowed(&look), Purpose::Blocking(limit), to, &regions);
                     sender.resume_wait(began_ns, was_queued);
                     let is_over = async || drop(is_looking.clone().changed().await);
-                    regions.wait_in_slot(&mut sender, &is_over).await
+                    regions
+                        .wait_in_slot(&mut sender, &is_over, &Cell::new(None))
+                        .await
                 })
             };
             let mut under_way: FuturesUnordered<_> = looks.iter().map(look).collect();

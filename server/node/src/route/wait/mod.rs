@@ -14,6 +14,7 @@ mod put_back;
 mod unknown;
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
@@ -38,11 +39,15 @@ use crate::rpc::remote::give_up;
 impl Regions {
     /// Runs the only command of a batch when it finds something. `None` if that does not happen within `limit`, or before the client is
     /// `released`. The future must be polled to its end: an element that is popped for a dropped future is lost.
+    ///
+    /// While the version of the users is `unconfirmed`, each attempt asks the leader to check it, and may fail with
+    /// [`Failure::unconfirmed_users`].
     pub fn wait(
         &self,
         batch: &CommandBatch,
         limit: Option<Duration>,
         released: &impl AsyncFn(),
+        unconfirmed: &Cell<Option<u64>>,
     ) -> impl Future<Output = Served> {
         let began_ns = monotonic_ns();
         // An `async fn` would keep its arguments twice.
@@ -50,21 +55,30 @@ impl Regions {
             let in_slot = async {
                 let (purpose, to) = (Purpose::Blocking(limit), self.destination_of(batch)?);
                 let mut sender = Sender::new(Cow::Borrowed(batch), purpose, to, self);
-                self.wait_in_slot(&mut sender, released).await
+                self.wait_in_slot(&mut sender, released, unconfirmed).await
             };
             match in_slot.await {
                 Err(Failure::Elsewhere)
                     if routed_command::slot_of_only(batch, self) == Err(Failure::Elsewhere) => {}
                 served => return served,
             }
+            if unconfirmed.get().is_some() {
+                return Err(Failure::unconfirmed_users());
+            }
             Box::pin(self.wait_across(batch, limit, began_ns, released)).await
         }
     }
 
     /// Drives the wait in one queue to its end.
-    async fn wait_in_slot(&self, sender: &mut Sender<'_>, released: &impl AsyncFn()) -> Served {
+    async fn wait_in_slot(
+        &self,
+        sender: &mut Sender<'_>,
+        released: &impl AsyncFn(),
+        unconfirmed: &Cell<Option<u64>>,
+    ) -> Served {
         let (mut event, mut is_first, mut permit) = (Event::Ready, true, None);
         loop {
+            ask_for_check(sender, unconfirmed.get());
             // Each step is boxed, so that the client holds only the memory of its present one.
             let step: Option<LocalBoxFuture<'_, Event>> = match sender.handle(event, self) {
                 Action::Prepare => None,
@@ -104,7 +118,10 @@ impl Regions {
 
     /// Waits in this node's queue.
     async fn wait_here(&self, sender: &Sender<'_>, released: &impl AsyncFn()) -> RouteResult {
-        let (mut attempt, request) = sender.bind_here(self)?;
+        let (mut attempt, mut request) = sender.bind_here(self)?;
+        if !replica_of(sender).check_users(&mut request) {
+            return Err(Failure::unconfirmed_users());
+        }
         let released = pin!(released());
         let served = replica_of(sender).wait(
             sender.batch(),
@@ -169,6 +186,15 @@ impl Regions {
         // Another leader ends the wait too, and its announcement may be lost.
         self.find_leader(&sent.route);
         false
+    }
+}
+
+/// Makes the next attempts ask the leader to check this version of the users, or not ask.
+fn ask_for_check(sender: &mut Sender<'_>, unconfirmed: Option<u64>) {
+    if sender.batch().request.checks_users != unconfirmed.is_some() {
+        let request = sender.request_mut();
+        request.checks_users = unconfirmed.is_some();
+        request.users_version = unconfirmed.unwrap_or(request.users_version);
     }
 }
 
