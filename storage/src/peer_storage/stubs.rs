@@ -145,7 +145,7 @@ impl PeerStorage {
             .transpose()
     }
 
-    /// Drops applied entries from the cache while it is too large, unless it has the only copy for a member.
+    /// Drops applied entries from the cache while it is too large. While it has the only copy, it keeps those that a member lacks.
     pub(super) fn shrink_cache(&mut self) {
         let limit_bytes = self.part_of(self.options.log_cache_bytes as u64) as usize;
         if self.is_replacing_stubs() {
@@ -155,8 +155,11 @@ impl PeerStorage {
         let Some(from) = stubs.omitted_from else {
             return self.cache.shrink(self.applied_index, limit_bytes);
         };
-        self.cache
-            .shrink(self.applied_index.min(stubs.needed_after), limit_bytes);
+        match stubs.needed_after {
+            // A follower does not know what the others lack while one member is far behind. It may have to serve them as their leader.
+            LogIndex(u64::MAX) => self.cache.shrink(self.applied_index, limit_bytes),
+            needed_after => self.cache.compact(self.applied_index.min(needed_after)),
+        }
         let first = self.cache.first_index().unwrap_or(self.last_index.next());
         if first > from {
             stubs.lost_up_to = stubs.lost_up_to.max(LogIndex(first.get() - 1));

@@ -92,7 +92,13 @@ impl<T: Copy + Ord> Multiset<T> {
 
     /// The leaf in which an item belongs, and its key in `rest`.
     fn leaf_mut(&mut self, item: T) -> (Option<T>, &mut Vec<T>) {
-        match self.rest.range_mut(..=item).next_back() {
+        // New expiries nearly always belong in the last leaf.
+        let last = self.rest.last_key_value().map(|(key, _)| *key);
+        let found = match last.is_some_and(|key| key <= item) {
+            true => self.rest.iter_mut().next_back(),
+            false => self.rest.range_mut(..=item).next_back(),
+        };
+        match found {
             Some((key, leaf)) => (Some(*key), leaf),
             None => (None, &mut self.first),
         }
@@ -113,7 +119,8 @@ impl<T: Copy + Ord> Multiset<T> {
     /// Removes an item once. True if it was there.
     pub(crate) fn remove(&mut self, item: T) -> bool {
         let (key, leaf) = self.leaf_mut(item);
-        let Ok(at) = leaf.binary_search(&item) else {
+        // A binary search would wait for one cache miss after the other. The processor prefetches for a scan.
+        let Some(at) = leaf.iter().position(|other| *other == item) else {
             return false;
         };
         leaf.remove(at);
