@@ -80,12 +80,11 @@ impl<'c> PipelineRunner<'c> {
         }
     }
 
-    /// Whether a blocking command gets its element from the log of one Region, and no monitor would see it twice.
+    /// Whether a blocking command gets its element from the log, and no monitor would see it twice.
     fn is_plain_wait(&self, first: &Passed<'_, '_>) -> bool {
         let (shared, call) = (self.shared, first.call());
         call.writes()
             && first.command.traits.cursor.is_none()
-            && !shared.regions.crosses_regions(call)
             && !shared.store.called.monitors().is_any()
             && shared.regions.root().level() >= level::CHECKED_USERS
     }

@@ -41,7 +41,7 @@ impl Regions {
     /// `released`. The future must be polled to its end: an element that is popped for a dropped future is lost.
     ///
     /// While the version of the users is `unconfirmed`, each attempt asks the leader to check it, and may fail with
-    /// [`Failure::unconfirmed_users`].
+    /// `Failure::unconfirmed_users`. A wait in several Regions fails so at once.
     pub fn wait(
         &self,
         batch: &CommandBatch,

@@ -20,6 +20,7 @@
 //! a majority stores the commit index.
 
 pub mod files;
+mod questions;
 mod secrets;
 mod start;
 
@@ -74,8 +75,7 @@ const MAX_TRIES: usize = 64;
 pub struct UsersLease {
     /// When the newest question that was answered has left; 0 before the first.
     asked_ns: AtomicU64,
-    /// Lets one question at a time serve all requests that wait.
-    asking: tokio::sync::Mutex<()>,
+    questions: questions::Questions,
     /// From this time on, the next command renews the lease in the background.
     renew_ns: AtomicU64,
     /// The leader did not answer. Until this time, commands that need no leader do not wait for it again.
@@ -204,20 +204,14 @@ async fn ask_leader(shared: &Shared) -> bool {
     if begun_ns < given_up_until_ns.load(Ordering::Relaxed) {
         return false;
     }
-    let shared_fetch = async {
-        let _turn = lease.asking.lock().await;
-        if lease.asked_ns.load(Ordering::Acquire) > begun_ns {
-            return Ok(());
-        }
-        // Lets the other requests that have arrived join this question.
-        tokio::task::yield_now().await;
-        fetch(shared, shared.regions.root().leader()).await
-    };
+    let is_answered = || lease.asked_ns.load(Ordering::Acquire) > begun_ns;
+    let ask = async { fetch(shared, shared.regions.root().leader()).await.is_ok() };
+    let shared_fetch = (lease.questions).share(begun_ns, monotonic_ns, is_answered, ask);
     let fetched = timeout(TIMEOUT, shared_fetch).await;
     if fetched.is_err() {
         given_up_until_ns.store(monotonic_ns() + GIVEN_UP_NS, Ordering::Relaxed);
     }
-    matches!(fetched, Ok(Ok(())))
+    fetched == Ok(true)
 }
 
 async fn fetch(shared: &Shared, leader: Option<StoreId>) -> Result<(), Failure> {
