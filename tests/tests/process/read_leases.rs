@@ -11,7 +11,8 @@ fn send(client: &mut Client, command: &str) {
 }
 
 /// Each way to use the key `key` that may run before the users are confirmed.
-const UNCONFIRMED: [&str; 11] = [
+const UNCONFIRMED: [&str; 12] = [
+    "GET key\r\nSET key new",
     "BLPOP key 0",
     "BLMOVE allowed key LEFT LEFT 0",
     "WATCH key",
@@ -148,6 +149,31 @@ fn a_deposed_leader_runs_no_command_with_outdated_users() {
     shows(new, "GET key", "old");
 }
 
+/// A node is frozen while its user loses all keys. It may lead their Region, or follow it, and does not ask the Root's leader.
+#[test]
+fn a_read_in_a_sharded_cluster_confirms_its_own_users() {
+    let cluster = Cluster::start(&[&PATIENT[..], &["--sharding", "yes"]].concat());
+    (cluster.nodes.iter()).for_each(|it| shows(it, "INFO raft", "raft_sharding:balanced"));
+    let at = cluster.leader(None);
+    let (leader, other) = (&cluster.nodes[at], &cluster.nodes[(at + 1) % 3]);
+    shows(leader, "ACL SETUSER app on >pw ~* +@all", "OK");
+    let mut clients = Vec::from_iter((0..12).map(|key| {
+        let (mut client, key) = (other.client(), key.to_string());
+        assert_eq!(client.text(&["AUTH", "app", "pw"]), "OK");
+        assert_eq!(client.text(&["SET", &key, "old"]), "OK");
+        assert_eq!(client.text(&["GET", &key]), "old");
+        (client, format!("GET {key}"))
+    }));
+    other.pause();
+    shows(leader, "ACL SETUSER app resetkeys", "OK");
+    (clients.iter_mut()).for_each(|(client, command)| send(client, command));
+    other.go_on();
+    for (mut client, command) in clients {
+        let reply = replies_to(&mut client, &command);
+        assert!(reply.contains("NOPERM"), "{command}: {reply}");
+    }
+}
+
 /// So each of them takes only the round trip of its entry.
 #[test]
 fn writes_enter_the_log_before_any_follower_has_answered() {
@@ -166,6 +192,7 @@ fn writes_enter_the_log_before_any_follower_has_answered() {
         "BLPOP jobs 0",
         "EVAL \"return redis.call('INCR', KEYS[1])\" 1 counter",
         "MULTI\r\nINCR counter\r\nPUBLISH news text\r\nEXEC",
+        "GET counter\r\nSET other yes",
         "INCR counter\r\nMULTI\r\nINCR counter\r\nEXEC",
     ] {
         assert_ne!(client.text(&["LPUSH", "jobs", "job"]), "0");

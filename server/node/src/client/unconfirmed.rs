@@ -2,12 +2,15 @@
 //!
 //! | request | what confirms the users |
 //! |---|---|
-//! | reads and WATCH | the leader is asked meanwhile, and the replies count only if nothing has changed |
+//! | reads on this node's replica | the read's own barrier. The replies count only if nothing has changed |
+//! | other reads, and WATCH | the same, but the leader is asked meanwhile |
 //! | writes, also scripts and transactions | they carry the version of the users that has allowed them, and the leader refuses them if it knows a newer one |
 //! | blocking writes | the same version. The leader is asked meanwhile, because only its answer lets the client wait on, or get a null reply |
 //! | MULTI, and queued commands that are not the last of their pipeline | their EXEC, which aborts if one of them is forbidden |
 //!
 //! If that fails, nothing has run. The node then confirms its users, and the commands take the usual way.
+
+use std::sync::Arc;
 
 use base::session::{Multi, MultiQueue, Reads, ReplyMode};
 use futures_util::future::join;
@@ -18,11 +21,15 @@ use storage::proto::command::RaftCmdResponse;
 use super::dispatch::{Dispatch, Passed, gate};
 use super::runner::PipelineRunner;
 use super::{builder, upload};
-use crate::region::batch::{CommandBatch, MAX_BATCH_BYTES};
+use crate::region::Region;
+use crate::region::batch::{CommandBatch, MAX_BATCH_BYTES, first_command};
 use crate::region::failure::{Failure, Refusal};
 use crate::route::RouteResult;
 use crate::services::registry::{CommandHandler, Verb};
 use crate::services::users;
+
+/// The most requests that are searched for a write after a read.
+const LOOK_AHEAD: usize = 8;
 
 impl<'c> PipelineRunner<'c> {
     /// The request at `at`, if it may run although the users may not be current. Sets [`Self::unconfirmed`] then.
@@ -37,7 +44,7 @@ impl<'c> PipelineRunner<'c> {
                 self.is_plain_wait(first)
             }
             (Multi::No, Dispatch::Data(first)) => {
-                upload::position(first.call()).is_none() && !self.leader_takes_usual_way(first)
+                upload::position(first.call()).is_none() && !self.leader_takes_usual_way(first, at)
             }
             (Multi::Queueing(queue), Dispatch::Transaction(_, Verb::Exec, _)) => {
                 self.is_plain_and_allowed(queue)
@@ -68,16 +75,31 @@ impl<'c> PipelineRunner<'c> {
     }
 
     /// On the leader, one barrier serves both the users and the reads. It also serves a write that turns out to change nothing, and then
-    /// needs no entry.
-    fn leader_takes_usual_way(&self, first: &Passed<'_, '_>) -> bool {
+    /// needs no entry. Reads that a write follows rather share its entry.
+    fn leader_takes_usual_way(&self, first: &Passed<'_, '_>, at: usize) -> bool {
         let (regions, call) = (&self.shared.regions, first.call());
         match call.writes() {
             true if first.must_write() => false,
             true => regions
                 .of_call(call)
                 .is_some_and(|it| it.leads() && !self.reader(&it).would_write(&*it, call)),
-            false => !regions.is_sharded() && regions.root().leads(),
+            false => {
+                !regions.is_sharded() && regions.root().leads() && !self.write_follows(first, at)
+            }
         }
+    }
+
+    /// Whether the read at `at` is quick, and the first other command after its repetitions is a write that needs an entry.
+    fn write_follows(&self, read: &Passed<'_, '_>, at: usize) -> bool {
+        let next = at + 1..self.pipeline.len().min(at + LOOK_AHEAD);
+        let mut next = next.map(|nth| self.pipeline.args(nth));
+        let other = next.find(|args| args.first() != read.args.first());
+        other
+            .filter(|_| !read.command.takes_long(&read.args))
+            .is_some_and(|args| {
+                Call::find(&args)
+                    .is_some_and(|it| !it.may_only_read() && it.command.traits.waits.is_none())
+            })
     }
 
     /// Whether a blocking command gets its element from the log, and no monitor would see it twice.
@@ -177,19 +199,25 @@ impl<'c> PipelineRunner<'c> {
         version: u64,
     ) -> Option<RouteResult> {
         let (shared, run) = (self.shared, run(batch));
-        let root = shared.regions.root();
-        let (is_confirmed, ran) =
-            if !shared.regions.is_sharded() && root.may_read_as_follower(batch) {
-                // The read makes this replica execute the Root's log, which has the users and the pause.
+        let first = first_command(&batch.request.commands);
+        let region = Call::find(&first).and_then(|call| shared.regions.of_call(call));
+        let is_local = |it: &Arc<Region>| match it.leads() {
+            true => shared.regions.is_sharded() && batch.request.transaction.is_none(),
+            false => it.may_read_as_follower(batch),
+        };
+        let (is_confirmed, ran) = match region.filter(|it| is_local(it)) {
+            Some(region) => {
+                // The read makes this replica execute its log. With slots, that has every acknowledged change of the users and the pause.
                 let (arrival_ns, ran) = (self.arrival.ns(), run.await);
-                let has_passed = root.has_passed_barrier_since(arrival_ns);
+                let has_passed = region.has_passed_barrier_since(arrival_ns)
+                    && (!shared.regions.is_sharded() || !region.shard().slots().is_empty());
                 (
                     has_passed || (ran.is_ok() && users::try_confirm(shared).await),
                     ran,
                 )
-            } else {
-                join(users::try_confirm(shared), run).await
-            };
+            }
+            None => join(users::try_confirm(shared), run).await,
+        };
         if is_confirmed && self.accept(version) {
             return Some(ran);
         }
