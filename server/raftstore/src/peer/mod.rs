@@ -376,6 +376,7 @@ impl Peer {
         }
         self.tick_large_entry();
         self.election.disk_us = self.disks.own_us;
+        self.election.steady_disk_us = self.disks.steady_us();
         let waits_for_disk = self.must_delay_campaign();
         if !waits_for_disk {
             self.raft.tick();

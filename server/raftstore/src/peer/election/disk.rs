@@ -58,6 +58,8 @@ pub(crate) struct Disks {
     pub(crate) own_us: u64,
     /// The latest write's duration, if it was very slow. The smoothed latency alone would make a disk look fast right after such a write.
     outlier_us: u64,
+    /// The durations of the last two writes.
+    latest_us: [u64; 2],
     /// The total time of the latest writes, as far as each was slow.
     slow_run_us: u64,
     /// For how long the oldest read or write has been waiting for the disk.
@@ -72,6 +74,7 @@ impl Disks {
     /// Records that this node's disk took `ns` to make a write durable.
     pub(crate) fn note_ns(&mut self, ns: u64) {
         self.own_us = self.own_us - self.own_us / PARTS + ns / 1_000 / PARTS;
+        self.latest_us = [ns / 1_000, self.latest_us[0]];
         self.outlier_us = Some(ns / 1_000)
             .filter(|us| *us >= VERY_SLOW_US)
             .unwrap_or(0);
@@ -79,6 +82,12 @@ impl Disks {
             us @ SLOW_US.. => self.slow_run_us + us,
             _ => 0,
         };
+    }
+
+    /// The latency that the next write will probably have at least. A single slow write does not raise it.
+    pub(crate) fn steady_us(&self) -> u64 {
+        let [last_us, previous_us] = self.latest_us;
+        last_us.min(previous_us)
     }
 
     /// The latency that this node reports to its leader.

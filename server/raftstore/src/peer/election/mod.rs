@@ -92,6 +92,8 @@ pub(crate) struct Election {
     pub(crate) shared_round_trip_us: u64,
     /// The latency of this node's disk. A vote must be synced, so an election takes at least as long.
     pub(crate) disk_us: u64,
+    /// The same without the trace of an earlier stall, which must not delay the quick attempts.
+    pub(crate) steady_disk_us: u64,
 }
 
 impl Election {
@@ -207,7 +209,7 @@ impl Election {
     /// The ticks that one election needs. The candidate syncs its vote, and then the voters do.
     fn spacing_ticks(&self, config: &PeerConfig) -> usize {
         let round_trips = config.ticks_of_us(3 * self.round_trip_us);
-        let syncs = config.ticks_of_us(2 * self.disk_us);
+        let syncs = config.ticks_of_us(2 * self.steady_disk_us);
         let spacing = round_trips.min(config.election_ticks).max(syncs);
         spacing.max(SPACING_TICKS)
     }
