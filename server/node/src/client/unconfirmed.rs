@@ -202,7 +202,9 @@ impl<'c> PipelineRunner<'c> {
         let first = first_command(&batch.request.commands);
         let region = Call::find(&first).and_then(|call| shared.regions.of_call(call));
         let is_local = |it: &Arc<Region>| match it.leads() {
-            true => shared.regions.is_sharded() && batch.request.transaction.is_none(),
+            true => {
+                shared.regions.is_sharded() && batch.request.transaction.is_none() && !it.is_alone()
+            }
             false => it.may_read_as_follower(batch),
         };
         let (is_confirmed, ran) = match region.filter(|it| is_local(it)) {

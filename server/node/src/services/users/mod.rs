@@ -406,6 +406,10 @@ async fn commit<T>(
         let mut users = Users::clone(&before);
         let result = edit(&mut users)?;
         if users == *before && !is_unreplicated(&users) {
+            // This may repeat a change whose outcome was unknown, because it has not reached all Regions.
+            if before.version() > 0 {
+                shared.regions.spread_catalog().await?;
+            }
             return Ok(result);
         }
         let stored = users.encode_since(&before);
