@@ -258,6 +258,8 @@ fn a_follower_learns_the_level_from_a_snapshot_that_no_entry_follows() {
     world.crash(follower);
     world.run_ms(5_000);
     assert!(world.level(leader) >= level::PREVIOUS);
+    // Otherwise the follower's return would bring an entry that raises the level.
+    world.hold_upgrade(leader, true);
     world.checkpoint(leader);
     let end = world.last_log_index(leader);
     world.prefer(follower, 1);

@@ -318,6 +318,8 @@ fn jobs_are_whole_after_each_node_is_killed_and_in_every_restore() {
     let mut cluster = Cluster::start(&saving(&url, "1"));
     wait_for(&cluster.nodes[0], "ok");
     shard(&cluster.nodes, "ON");
+    // The first node may be killed before the workers have added any.
+    until("a first job", || add_job(&mut cluster.nodes[0].client()));
     let (ports, ends, mut moments) = (cluster.ports(), AtomicBool::new(false), Vec::new());
     let work = |port| {
         let mut acknowledged = Vec::new();
