@@ -35,6 +35,9 @@ fn clients_of_app(node: &Server) -> [(Client, &'static str); UNCONFIRMED.len()] 
         let mut client = node.client();
         assert_eq!(client.text(&["AUTH", "app", "pw"]), "OK");
         assert_eq!(client.text(&["SET", "key", "old"]), "OK");
+        // The tests look for `OLD` to notice a leak, so it must match.
+        send(&mut client, "GET key");
+        assert!(replies_to(&mut client, "GET key").contains(OLD));
         (client, commands)
     })
 }
@@ -187,6 +190,7 @@ fn writes_enter_the_log_before_any_follower_has_answered() {
     let at = cluster.leader(None);
     let (mut client, mut observer) = (cluster.nodes[at].client(), cluster.nodes[at].client());
     let followers = [1, 2].map(|nth| &cluster.nodes[(at + nth) % 3]);
+    assert_eq!(client.text(&["LPUSH", "jobs", "job"]), "1");
     for commands in [
         "SADD written member",
         "BLPOP jobs 0",
@@ -195,7 +199,7 @@ fn writes_enter_the_log_before_any_follower_has_answered() {
         "GET counter\r\nSET other yes",
         "INCR counter\r\nMULTI\r\nINCR counter\r\nEXEC",
     ] {
-        assert_ne!(client.text(&["LPUSH", "jobs", "job"]), "0");
+        assert_eq!(client.text(&["SET", "settled", "yes"]), "OK");
         let before = observer.info("raft", "raft_last_index");
         followers.iter().for_each(|it| it.pause());
         send(&mut client, commands);
