@@ -101,6 +101,26 @@ groups:
         annotations:
           summary: "Backups of {{ $labels.instance }} fail or are late."
           description: INFO persistence has the reason in backup_problem.
+      - alert: TinyKVChangeConsumerBehind
+        expr: tinykv_change_stream_lag / tinykv_change_stream_max_length > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A consumer group of the change stream {{ $labels.stream }} is behind by more than half of MAXLEN."
+          description: XINFO GROUPS names the group. Start its consumer, raise MAXLEN with RAFT.CHANGES ADD, or destroy the group.
+      - alert: TinyKVChangeRecordsLost
+        expr: increase(tinykv_change_stream_trimmed_unread_total[10m]) + increase(tinykv_change_stream_dropped_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumers of the change stream {{ $labels.stream }} have missed records."
+          description: RAFT.CHANGES LIST shows whether they were trimmed or dropped. The consumers must scan the keys again.
+      - alert: TinyKVChangesUndelivered
+        expr: tinykv_change_stream_outbox_bytes / 2^20 > 8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Records on {{ $labels.instance }} wait for the shard of the change stream {{ $labels.stream }}."
+          description: Check in RAFT.SHARD STATUS that all shards have a leader. If they do, divide the keys among several rules.
       # If your certificates are short-lived and renewed automatically, lower the number of days.
       - alert: TinyKVCertificateExpires
         expr: (tinykv_tls_certificate_expiry_timestamp_seconds - time()) / 86400 < 30

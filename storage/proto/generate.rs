@@ -7,8 +7,8 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 
 /// The package of each file is its name below `tinykv`.
-const PACKAGES: [&str; 7] = [
-    "backup", "command", "stats", "remote", "shard", "store", "raft",
+const PACKAGES: [&str; 8] = [
+    "backup", "changes", "command", "stats", "remote", "shard", "store", "raft",
 ];
 
 fn main() -> anyhow::Result<()> {
@@ -20,6 +20,7 @@ fn main() -> anyhow::Result<()> {
         .out_dir(out.path())
         .bytes(["."])
         .btree_map(["."])
+        .type_attribute(".tinykv.changes.ChunkId", "#[derive(PartialOrd, Ord)]")
         // What few requests have: a request is moved several times on its way into an entry.
         .boxed(".tinykv.command.RequestHeader.series")
         .boxed(".tinykv.command.RaftCmdRequest.definitions")
@@ -34,6 +35,7 @@ fn main() -> anyhow::Result<()> {
         .boxed(".tinykv.command.Request.shard_command")
         .boxed(".tinykv.command.Request.commit_step")
         .boxed(".tinykv.shard.MoveChunk.commits")
+        .boxed(".tinykv.shard.MoveChunk.streams")
         .boxed(".tinykv.command.RaftCmdResponse.elsewhere")
         .boxed(".tinykv.command.RaftCmdResponse.pause")
         .boxed(".tinykv.command.RaftCmdResponse.script_reads")

@@ -265,6 +265,13 @@ trials() {
     "$TINYKV_TRIALS" "$@"
 }
 
+# extract_programs PAGE: copies the page to $WORK/page.md, and its programs beside it. A program is a block whose first line is a comment
+# with its file's name.
+extract_programs() {
+    cp "$ROOT/$1" "$WORK/page.md"
+    (cd "$WORK" && awk '/^```/ { file = "" } /^(#|\/\/) [A-Za-z]+\.[a-z]+$/ { file = $2 } file { print > file }' page.md)
+}
+
 # ---- Servers ----
 
 # free_port: sets PORT to a free port. The port 10000 higher, for links between nodes, is free too.

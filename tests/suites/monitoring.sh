@@ -40,6 +40,8 @@ done
 for id in 1 2 3; do
     await "${ports[id - 1]}" "node-$id"
 done
+# The same for the alerts about change streams.
+redis-cli -p "${ports[0]}" raft.changes add changes prefix watched: maxlen 100 | holds OK || fail "the rule is not added"
 
 cat >"$WORK/prometheus.yml" <<END
 global: {scrape_interval: 1s, evaluation_interval: 1s}

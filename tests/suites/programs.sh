@@ -15,9 +15,8 @@ fi
 [ -z "${JEDIS:-}" ] || need javac default-jdk-headless
 begin_tests
 
-# A program is a block whose first line is a comment with its file's name.
+extract_programs docs/clients.md
 cd "$WORK"
-awk '/^```/ { file = "" } /^(#|\/\/) [A-Za-z]+\.[a-z]+$/ { file = $2 } file { print > file }' "$ROOT/docs/clients.md"
 
 producers=("'$PYTHON' orders.py" "node orders.js")
 if ! is_short; then

@@ -107,11 +107,16 @@ impl Machine {
         txn.set_series_defaults(header.series.as_deref());
         txn.raise_level(Level(entry.raise_level))?;
         txn.set_skew_ms(header.ahead_ms);
+        txn.set_term(header.term);
         let effects = self.backlog.is_on().then(RefCell::<Effects>::default);
         if effects.is_some() {
-            txn.record_removals();
+            txn.record_side_effects();
+        }
+        if entry.resets {
+            txn.report_lost_changes()?;
         }
         remove_keys(&mut txn, entry)?;
+        txn.record_captured()?;
         self.events.follow(header, &entry.requests);
         let invalidations = Invalidations::of_nobody(&self.tracking, self.events.history());
         invalidations.notify(&mut txn);
@@ -173,6 +178,7 @@ impl Machine {
             self.backlog.append(index, effects.into_inner().finish());
         }
         self.note_indexes(dataset);
+        self.outboxes.note(dataset);
         if let Some(check) = entry.state_check {
             dataset.judge(LogIndex(check.agreed_index), check.agreed_digest)?;
             dataset.check(check.into())?;
@@ -194,6 +200,8 @@ fn remove_keys(txn: &mut Txn<'_>, entry: &RaftCmdRequest) -> storage::Result<()>
     if entry.requests.iter().all(|it| it.evicted.is_empty()) || txn.dataset().forbids_eviction() {
         return Ok(());
     }
+    // A hash that has lost expired fields must not count as deleted if it is evicted next.
+    txn.record_captured()?;
     for evicted in entry.requests.iter().flat_map(|request| &request.evicted) {
         if txn.dataset().may_remove(&evicted.key) {
             txn.select(database(evicted.db)?);

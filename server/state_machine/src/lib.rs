@@ -18,6 +18,7 @@
 //! | `memory`, [`preparation`] | Memory limits and disk reads; speculative execution of long writes |
 //! | `cross_region` | Cross-Region transactions: their execution on a private dataset, and the steps of their commit |
 //! | `memory_only` | Memory-only mode: recovering replicas (*witnesses* in the code), and the Reset after a majority has lost its keys |
+//! | `outboxes` | Which records of change streams wait for another Region |
 //! | `definitions` | How the catalog and the state of sharding survive a Reset |
 //! | `admin` | Entries that change how the Region operates: pauses, settings, users, REPLICAOF and sharding |
 
@@ -34,6 +35,7 @@ mod entry;
 mod events;
 mod memory;
 mod memory_only;
+mod outboxes;
 mod request;
 mod script;
 
@@ -127,6 +129,7 @@ pub struct Machine {
     applied_users: Arc<ArcSwap<Users>>,
     shard: Arc<admin::shard::PublishedShard>,
     commits: Arc<cross_region::PublishedCommits>,
+    outboxes: Arc<outboxes::PublishedOutboxes>,
     settings: Arc<watch::Sender<Arc<ClusterSettings>>>,
     stats: Arc<Stats>,
     has_primary: Arc<AtomicBool>,
@@ -152,6 +155,7 @@ impl Machine {
         let settings = Arc::new(dataset.read().catalog().settings().clone());
         let shard = Arc::new(admin::shard::PublishedShard::of(&dataset.read()));
         let commits = Arc::new(cross_region::PublishedCommits::of(&dataset.read()));
+        let outboxes = Arc::new(outboxes::PublishedOutboxes::of(&dataset.read()));
         let kept_replies = Arc::<KeptReplies>::default();
         kept_replies.begin_after(&dataset.read());
         let memory_only = Arc::<MemoryOnly>::default();
@@ -162,6 +166,7 @@ impl Machine {
             memory_only,
             shard,
             commits,
+            outboxes,
             has_primary: Arc::new(has_primary.into()),
             primary_changed: Arc::default(),
             indexed_fields: Arc::new(indexed_fields.into()),
@@ -449,6 +454,7 @@ impl Machine {
         self.kept_replies.begin_after(dataset);
         self.backlog.end();
         self.note_commits(dataset);
+        self.outboxes.note(dataset);
         self.note_indexes(dataset);
         self.note_shard(dataset);
         self.note_catalog(dataset);
@@ -530,7 +536,7 @@ impl Execution<'_, '_> {
     fn run(mut self, requests: &[Request]) -> storage::Result<()> {
         let mut window: SmallVec<DecodedCommand<'_>, WARM_KEYS> = SmallVec::new();
         let mut current = 0;
-        self.end_atomic_unit();
+        self.end_atomic_unit()?;
         for (number, request) in requests.iter().enumerate() {
             let after = &requests[number + 1..];
             let has_blocked_clients = after.first().is_some_and(|next| next.waiting.is_some());
@@ -543,7 +549,7 @@ impl Execution<'_, '_> {
             {
                 self.execute(requests, &mut window, &mut current)?;
                 for request in &requests[current..number] {
-                    self.respond(request);
+                    self.respond(request)?;
                 }
                 current = number;
                 if !matches!(kind, RequestKind::Waiting(_)) {
@@ -584,7 +590,7 @@ impl Execution<'_, '_> {
         }
         self.execute(requests, &mut window, &mut current)?;
         for request in &requests[current.min(requests.len())..] {
-            self.respond(request);
+            self.respond(request)?;
         }
         self.machine
             .reserved_bytes
@@ -621,7 +627,7 @@ impl Execution<'_, '_> {
         self.executed += window.len();
         for &(number, ref args) in window.iter() {
             while *current < number {
-                self.respond(&requests[*current]);
+                self.respond(&requests[*current])?;
                 *current += 1;
             }
             let request = &requests[number];
@@ -629,7 +635,7 @@ impl Execution<'_, '_> {
                 continue;
             }
             self.command(request, request.db, args)?;
-            self.end_atomic_unit();
+            self.end_atomic_unit()?;
             self.serve_readers()?;
         }
         window.clear();
@@ -640,20 +646,24 @@ impl Execution<'_, '_> {
         Ok(())
     }
 
-    /// Ends an atomic unit: Redis replicas execute all writes since the last call atomically.
+    /// Ends an atomic unit: change streams get its records, and Redis replicas execute all writes since the last call atomically.
     #[inline]
-    fn end_atomic_unit(&mut self) {
+    fn end_atomic_unit(&mut self) -> storage::Result<()> {
+        if self.txn.record_captured()? {
+            self.context.invalidations.notify(&mut self.txn);
+        }
         self.txn.begin_atomic_unit();
         if let Some(effects) = self.context.effects {
             let mut effects = effects.borrow_mut();
-            effects.add_removals(&mut self.txn);
+            effects.add_side_effects(&mut self.txn);
             effects.end_atomic_unit();
         }
+        Ok(())
     }
 
     /// Finishes an executed request, and builds its response if one is needed.
-    fn respond(&mut self, request: &Request) {
-        self.end_atomic_unit();
+    fn respond(&mut self, request: &Request) -> storage::Result<()> {
+        self.end_atomic_unit()?;
         self.context.invalidations.by(request.client).announce();
         self.has_strayed = false;
         let is_postponed = std::mem::take(&mut self.has_stopped) && self.replies.is_empty();
@@ -680,6 +690,7 @@ impl Execution<'_, '_> {
         } else {
             self.replies.clear();
         }
+        Ok(())
     }
 
     /// Adds a part to an upload, or executes the command that completes it. Writes no reply if the upload is lost.

@@ -9,6 +9,7 @@ use commands::spec::DataCommand;
 use keyspace::dataset::{Dataset, DatasetOptions, KeyEvent, MISSED};
 use keyspace::skew::ClockSkew;
 use keyspace::types::Limits;
+use node::route::shard_request;
 use parking_lot::RwLock;
 use prost::Message;
 use resp::{Frame, FrameDecoder, Writer};
@@ -18,10 +19,12 @@ use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, Term};
 use storage::level;
+use storage::proto::changes::ChangeRule;
 use storage::proto::command::{
     DeleteExpired, RaftCmdRequest, Request, RequestHeader, SeriesDefaults,
 };
 use storage::proto::shard::ChangeSet;
+use storage::proto::shard::shard_command::Action;
 
 use super::private::{key_events, run_privately};
 
@@ -86,7 +89,9 @@ impl Replica {
     fn take_events(&mut self) -> Vec<KeyEvent> {
         let mut events = std::mem::take(&mut self.of_scripts);
         events.extend(self.dataset.write().observers_mut().take_events());
-        events.retain(|event| event.kind != MISSED);
+        // A change set appends the records of each slot separately.
+        let dataset = self.dataset.read();
+        events.retain(|it| it.kind != MISSED && !dataset.changes().is_stream(it.db, &it.key));
         events
     }
 
@@ -220,6 +225,33 @@ impl Cluster {
         only_frame(&replies)
     }
 
+    /// Adds the rule of a change stream.
+    pub(crate) fn add_change_rule(&mut self, rule: ChangeRule) {
+        self.propose(RaftCmdRequest {
+            requests: vec![shard_request(FIRST_REGION, Action::AddChangeRule(rule), 0)],
+            ..Default::default()
+        });
+    }
+
+    /// The reply to a read in database 0 of the follower, which has all keys in memory.
+    pub(crate) fn read_at_follower(&self, args: &[&[u8]]) -> Frame {
+        let (dataset, mut out) = (self.follower.dataset.read(), BytesMut::new());
+        let view = dataset.view(DbIndex(0), self.now_ms.max(dataset.now_ms()));
+        let (effects, mut writer) = (
+            &mut ReadEffects::default(),
+            Writer::new(&mut out, protocol(2)),
+        );
+        let ran = (Call::of(args).unwrap()).read(
+            view.inspecting(),
+            0,
+            ClockSkew::default(),
+            effects,
+            &mut writer,
+        );
+        assert_eq!(ran.unwrap(), Ran::Answered);
+        only_frame(&out)
+    }
+
     /// Whether a read leaves the lock, and goes on with a read snapshot.
     pub(crate) fn takes_long(&self, args: &[&[u8]]) -> bool {
         let (dataset, mut out) = (self.leader.dataset.read(), BytesMut::new());
@@ -304,7 +336,8 @@ impl Cluster {
             may_run_again: true,
             ..Default::default()
         });
-        let is_private = matches!(self.mode, Mode::Private { .. }) && !entry.requests.is_empty();
+        let is_private = matches!(self.mode, Mode::Private { .. })
+            && entry.requests.iter().any(|it| !it.commands.is_empty());
         let ran = is_private.then(|| run_privately(&self.leader.dataset, &entry));
         let entry = Bytes::from(entry.encode_to_vec());
         assert!(

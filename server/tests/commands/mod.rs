@@ -5,6 +5,7 @@
 mod array;
 mod backlogs;
 mod bloom;
+mod change_streams;
 mod changes;
 mod cluster;
 mod compact_hashes;

@@ -51,15 +51,19 @@ fn run_in_script(cluster: &mut Cluster, line: &str) -> Option<&'static str> {
     (reply == Frame::Integer(1)).then_some(command.spec.name)
 }
 
-/// Runs the input of a golden script. Adds the commands that have succeeded to `called`.
-fn run_golden(cluster: &mut Cluster, path: &Path, called: &mut BTreeSet<&str>) {
+/// Follows the input of a golden script, and passes each command to `run`.
+pub(super) fn run_golden(
+    cluster: &mut Cluster,
+    path: &Path,
+    mut run: impl FnMut(&mut Cluster, &str),
+) {
     println!("{}", name(path));
     let text = std::fs::read_to_string(path).unwrap();
     let blocks = text.split("\n\n");
     for line in blocks.flat_map(|block| block.lines().take_while(|line| *line != "---")) {
         let silent = line.strip_prefix('(').and_then(|it| it.strip_suffix(')'));
         match silent.unwrap_or(line).split_once(' ') {
-            Some((">", command)) => called.extend(run_in_script(cluster, command)),
+            Some((">", command)) => run(cluster, command),
             Some(("advance", ms)) => cluster.now_ms += ms.parse::<u64>().unwrap(),
             Some(("clock", ms)) => cluster.now_ms = ms.parse().unwrap(),
             Some(("select", db)) => cluster.db = db.parse().unwrap(),
@@ -78,7 +82,11 @@ fn run_all(limits: Option<Limits>) -> BTreeSet<&'static str> {
     };
     let mut called = BTreeSet::new();
     for path in scripts() {
-        with_cluster(&mut |cluster| run_golden(cluster, &path, &mut called));
+        with_cluster(&mut |cluster| {
+            run_golden(cluster, &path, |cluster, line| {
+                called.extend(run_in_script(cluster, line))
+            })
+        });
     }
     with_cluster(&mut |cluster| {
         for line in FURTHER.split(';').map(str::trim) {
@@ -109,7 +117,12 @@ fn every_command_of_a_script_is_replayed_with_the_same_reply() {
 /// The layout of a large collection in memory depends on its history, which a restart loses.
 #[test]
 fn the_replies_do_not_depend_on_the_layout_of_large_collections() {
-    run_all(Some(Limits {
+    run_all(Some(small_collections()));
+}
+
+/// With these limits, nearly every collection is a large one.
+pub(super) fn small_collections() -> Limits {
+    Limits {
         hash_max_listpack_entries: 1,
         set_max_intset_entries: 1,
         set_max_listpack_entries: 1,
@@ -117,5 +130,5 @@ fn the_replies_do_not_depend_on_the_layout_of_large_collections() {
         list_max_listpack_size: 1,
         stream_node_max_entries: 2,
         ..Limits::default()
-    }));
+    }
 }

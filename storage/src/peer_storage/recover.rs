@@ -4,16 +4,19 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
-use raft::eraftpb::EntryType;
+use raft::eraftpb::{Entry, EntryType};
 
 use super::open::{apply_state, restart_missing_log};
 use super::read::stored_entries;
 use super::{PeerStorage, PeerStorageOptions, bootstrap_state, entry, read_required};
 use crate::engine::{Durability, Engine, Engines, WriteBatch};
 use crate::ids::{LogIndex, RegionId, StoreId};
+use crate::proto::command::{RaftCmdRequest, Request};
 use crate::proto::raft::ConfState;
+use crate::proto::shard::shard_command::Action;
+use crate::proto::shard::{Empty, ShardCommand};
 use crate::proto::store::{
-    BootstrapState, Peer, RaftApplyState, Region, RegionLocalState, StoreIdent,
+    BootstrapState, Peer, RaftApplyState, RaftLocalState, Region, RegionLocalState, StoreIdent,
 };
 use crate::{Error, Result, keys};
 
@@ -90,6 +93,7 @@ fn left_alone(
             raft.put(key, entry::encode(&found)?);
         }
     }
+    append_restart(engines, region_id, &mut raft)?;
 
     let mut region = storage.region().clone();
     region.next_store_id = region
@@ -118,6 +122,37 @@ fn left_alone(
     kv.put(keys::region_state(region_id), state.encode_to_vec());
     kv.put(keys::apply_state(region_id), applied.encode_to_vec());
     Ok((raft, kv))
+}
+
+/// Ends the log with the entry that tells change streams of the lost writes. Without rules it does nothing, as in older versions.
+fn append_restart(engines: &Engines, region_id: RegionId, raft: &mut WriteBatch) -> Result<()> {
+    let key = keys::raft_state(region_id);
+    let mut state: RaftLocalState = read_required(&*engines.raft, &key, "RaftLocalState")?;
+    state.last_index += 1;
+    let request = Request {
+        region: region_id.get(),
+        shard_command: Some(Box::new(ShardCommand {
+            action: Some(Action::RestartChanges(Empty {})),
+            revision: 0,
+        })),
+        ..Request::default()
+    };
+    let data = RaftCmdRequest {
+        requests: vec![request],
+        ..RaftCmdRequest::default()
+    };
+    let restart = Entry {
+        index: state.last_index,
+        term: state.last_term,
+        data: data.encode_to_vec().into(),
+        ..Entry::default()
+    };
+    raft.put(
+        keys::log_entry(region_id, LogIndex(restart.index)),
+        entry::encode(&restart)?,
+    );
+    raft.put(key, state.encode_to_vec());
+    Ok(())
 }
 
 /// Copies a Region's checkpoint into an empty kv engine, and stops if `is_wanted` returns false. Fails at once without room on the disk.

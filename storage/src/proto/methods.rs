@@ -56,3 +56,10 @@ impl HeldQuery {
         }
     }
 }
+
+impl super::changes::ChangeRule {
+    /// Whether both rules append to the same stream.
+    pub fn has_stream_of(&self, other: &Self) -> bool {
+        (self.db, &self.stream) == (other.db, &other.stream)
+    }
+}

@@ -6,6 +6,10 @@
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod backup;
+/// Change streams.
+#[rustfmt::skip]
+#[allow(missing_docs, unreachable_pub, clippy::all)]
+pub mod changes;
 /// Raft proposals, their responses, and the messages between nodes.
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]

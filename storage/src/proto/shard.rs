@@ -324,7 +324,7 @@ pub struct ShardCommand {
     pub revision: u64,
     #[prost(
         oneof = "shard_command::Action",
-        tags = "1, 2, 3, 4, 5, 6, 29, 31, 7, 8, 9, 10, 23, 24, 25, 28, 26, 27, 32, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
+        tags = "1, 2, 3, 4, 5, 6, 29, 31, 7, 8, 9, 10, 23, 24, 25, 28, 26, 27, 32, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 33, 34, 35, 36, 37"
     )]
     pub action: ::core::option::Option<shard_command::Action>,
 }
@@ -418,6 +418,22 @@ pub mod shard_command {
         /// keeps a script that EVAL has run in another Region
         #[prost(bytes, tag = "22")]
         Script(::prost::bytes::Bytes),
+        /// Change streams, also without sharding.
+        ///
+        /// in the Root, which assigns the id
+        #[prost(message, tag = "33")]
+        AddChangeRule(super::super::changes::ChangeRule),
+        /// in the Root; only `db` and `stream` count
+        #[prost(message, tag = "34")]
+        DeleteChangeRule(super::super::changes::ChangeRule),
+        /// the cluster goes on from older data
+        #[prost(message, tag = "35")]
+        RestartChanges(super::Empty),
+        #[prost(message, tag = "36")]
+        TakeChanges(super::super::changes::TakeChanges),
+        /// the request names the stream's slot
+        #[prost(message, tag = "37")]
+        DeliverChanges(super::super::changes::ChangeBatch),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -456,7 +472,7 @@ pub struct Decision {
     #[prost(uint64, tag = "3")]
     pub at_ms: u64,
 }
-/// The result of a shard command: the state after it, at the Region's time `at_ms`. Chunks and purges return no state.
+/// The result of a shard command: the state after it, at the Region's time `at_ms`. Frequent commands return no state.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShardCommandResult {
     #[prost(bool, tag = "1")]
@@ -465,6 +481,9 @@ pub struct ShardCommandResult {
     pub state: ::core::option::Option<ShardState>,
     #[prost(uint64, tag = "3")]
     pub at_ms: u64,
+    /// for `take_changes`
+    #[prost(message, optional, tag = "4")]
+    pub outbox: ::core::option::Option<super::changes::OutboxPage>,
 }
 /// A chunk of a move's keys, as they were at the source when the chunk was made. Later chunks win.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -485,6 +504,11 @@ pub struct MoveChunk {
     /// in the last chunk: the last released batch, and the decisions if slot 0 moves
     #[prost(message, optional, boxed, tag = "6")]
     pub commits: ::core::option::Option<::prost::alloc::boxed::Box<CommitRecord>>,
+    /// in the last chunk, if there are rules for change streams
+    #[prost(message, optional, boxed, tag = "7")]
+    pub streams: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::changes::StreamHandover>,
+    >,
 }
 /// A key without the fields that are specific to one Region: log index, incarnation and physical database.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -592,6 +616,9 @@ pub struct ChangeSet {
     /// the keys that were used, for eviction; in the form of `watched`
     #[prost(fixed64, repeated, tag = "9")]
     pub used: ::prost::alloc::vec::Vec<u64>,
+    /// for change streams, in order
+    #[prost(message, repeated, tag = "10")]
+    pub captured: ::prost::alloc::vec::Vec<super::changes::SlotRecords>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeEvent {

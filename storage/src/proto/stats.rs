@@ -291,4 +291,7 @@ pub struct Report {
     /// for each node that it is connected to, whether the links are encrypted
     #[prost(btree_map = "uint64, bool", tag = "40")]
     pub links: ::prost::alloc::collections::BTreeMap<u64, bool>,
+    /// of each rule in each of its replicas
+    #[prost(message, repeated, tag = "41")]
+    pub changes: ::prost::alloc::vec::Vec<super::changes::ChangeFigures>,
 }

@@ -246,6 +246,9 @@ pub struct ClusterSettings {
         ::prost::alloc::string::String,
         ClusterSetting,
     >,
+    /// ascending by id
+    #[prost(message, repeated, tag = "3")]
+    pub change_rules: ::prost::alloc::vec::Vec<super::changes::ChangeRule>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterSetting {

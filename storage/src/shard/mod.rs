@@ -230,11 +230,21 @@ fn must_be_synced(request: &Request) -> bool {
         .and_then(|command| command.action.as_ref())
     {
         None => request.commit_step.is_some(),
-        Some(Action::Purge(_)) => false,
+        Some(Action::Purge(_) | Action::TakeChanges(_) | Action::DeliverChanges(_)) => false,
         // Syncing the last chunk syncs the earlier ones too.
         Some(Action::Chunk(chunk)) => chunk.total_keys.is_some(),
         Some(_) => true,
     }
+}
+
+/// Whether a request carries records of change streams between Regions. They are as durable as keys, so it is synced except with
+/// `memory-only`.
+pub fn relays_changes(request: &Request) -> bool {
+    let action = (request.shard_command.as_ref()).and_then(|it| it.action.as_ref());
+    matches!(
+        action,
+        Some(Action::TakeChanges(_) | Action::DeliverChanges(_))
+    )
 }
 
 /// Whether a request may change the state that survives the loss of the keys: the [`Shard`], the transactions' state, or the catalog of a

@@ -34,6 +34,9 @@ pub(crate) struct Options {
     /// Rolls disks back, and starts second clusters on empty disks.
     #[arg(long)]
     accidents: bool,
+    /// Adds change streams, with clients that feed and consume them.
+    #[arg(long)]
+    changes: bool,
     /// Runs with `appendfsync everysec`.
     #[arg(long)]
     unsynced: bool,
@@ -52,6 +55,7 @@ pub(crate) fn run(options: Options) {
             false => Durability::Synced,
         },
         has_accidents: options.accidents,
+        has_changes: options.changes,
         pauses_stop_clocks: options.stopping_clocks,
         read_leases: !options.stopping_clocks,
         ..sim::Options::new(seed)

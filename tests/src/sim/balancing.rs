@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use node::route::relay;
 use ops::sharding::placement::{self, NodeHealth, NodeInfo, NodeInfos, PlacementTask};
 use ops::sharding::{balancer, new_region, voters};
 use raftstore::Status;
@@ -11,6 +12,7 @@ use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, Move, SlotRange};
 use storage::shard::Slots;
 
+use super::changes::SimRelay;
 use super::node::HASH_SEED;
 use super::placed::Placing;
 use super::store::Store;
@@ -89,6 +91,8 @@ impl Store {
             let now_ms = self.inspect(FIRST_REGION, |it| it.router.time().at(now))?;
             let decide = || placement::next_step(&root, &state.2, regions, now_ms);
             match scene.meter.time_decision(decide) {
+                Some(PlacementTask::Slots(balancer::BalancerTask::RemoveRegion(id)))
+                    if !relay::is_drained(&SimRelay(Rc::clone(&self)), id).await => {}
                 Some(task) => {
                     let action = action_of(task, &status, scene.batch_slots.get());
                     self.propose_shard_command(FIRST_REGION, action, revision)

@@ -76,6 +76,9 @@ impl Store {
         if self.scene.has_slow_work() {
             self.spawn(Self::use_sets);
         }
+        if self.scene.options.has_changes {
+            self.spawn(Self::use_counters);
+        }
         // Without sharding, the swarm adds operations that go straight to a node.
         let most_rest_ms = if self.scene.options.may_shard { 40 } else { 80 };
         for _ in 0..CLIENTS.div_ceil(self.scene.options.stores as usize) {

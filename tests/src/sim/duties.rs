@@ -260,6 +260,6 @@ fn made_up_commit(plan: &Move) -> ShardCommandResult {
             owners,
             ..ShardState::default()
         }),
-        at_ms: 0,
+        ..ShardCommandResult::default()
     }
 }

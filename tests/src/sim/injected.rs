@@ -14,6 +14,7 @@ use storage::proto::shard::shard_command::Action;
 use storage::shard::commit::step_of;
 
 use super::Sabotage;
+use super::changes::STRAYING_SCRIPT;
 use super::clients::UNDONE_SCRIPT;
 use super::store::Store;
 
@@ -127,6 +128,17 @@ fn break_request(request: &mut Request, machine: &Machine, sabotage: Sabotage) -
         (Sabotage::IgnoreLostChunks, Some(Action::Chunk(chunk))) if has_reset => {
             chunk.keys.clear();
             chunk.total_keys = chunk.total_keys.map(|_| 0);
+        }
+        (Sabotage::IgnoreWatermarks, Some(Action::DeliverChanges(batch))) => {
+            // No batch of this source has arrived before.
+            batch.source = u64::MAX - machine.dataset().read().apply_state().applied_index;
+            batch.after = None;
+        }
+        (Sabotage::KeepUndoneRecords, _) if request.region != 0 => {
+            let args = framing::iter(&request.commands).next()?.ok()?;
+            let is_undone = args.get(1) == Some(&STRAYING_SCRIPT.as_bytes())
+                && machine.dataset().read().accepts(request);
+            return is_undone.then(|| command(machine, request.db, &[b"INCRBY", args[3], b"0"]));
         }
         (Sabotage::KeepWatchesAtReset, _) if has_reset => {
             request.transaction.as_mut()?.watched.clear()

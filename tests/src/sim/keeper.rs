@@ -86,6 +86,9 @@ impl Store {
         if scene.placing.is_some() || (scene.options.may_shard && scene.options.loses_disk) {
             self.spawn(|store| until_ended(alive.subscribe(), store.lead(region)));
         }
+        if scene.options.has_changes {
+            self.spawn(|store| until_ended(alive.subscribe(), store.relay_changes(region)));
+        }
         if scene.cache.is_some() {
             self.spawn(|store| until_ended(alive.subscribe(), store.keep_room(region)));
         }

@@ -16,7 +16,7 @@
 //! | `node`, `process`, `store`, `store_thread` | a machine with its disks and clocks; its process; its event loop |
 //! | `replica`, `keeper` | a replica with its apply worker; creating and deleting replicas |
 //! | `route`, `routing`, `remote`, `follower_reads`, `serve`, `slow_path` | a request on its way to a leader, and its execution there |
-//! | `client`, `clients`, `accounts`, `jobs`, `sets`, `transactions` | the clients, and the checkers of their replies |
+//! | `client`, `clients`, `accounts`, `jobs`, `sets`, `transactions`, `changes` | the clients, and the checkers of their replies |
 //! | `balancing`, `following`, `duties`, `coordinator`, `cache` | the background work of sharding, and eviction |
 //! | `checks`, `rest`, `losses`, [`linearizable`] | invariants after every entry, and when no work is left; which keys may be lost |
 //! | `sabotage`, `injected` | the broken rules |
@@ -29,6 +29,7 @@ mod accidents;
 mod accounts;
 mod balancing;
 mod cache;
+mod changes;
 mod checks;
 mod client;
 mod clients;

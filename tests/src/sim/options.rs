@@ -39,6 +39,8 @@ pub struct Options {
     pub may_shard: bool,
     /// The swarm rolls disks back and starts second clusters, instead of changing members.
     pub has_accidents: bool,
+    /// The cluster has change streams, which the clients feed and consume.
+    pub has_changes: bool,
     /// The broken rule.
     pub sabotage: Sabotage,
 }
@@ -62,6 +64,7 @@ impl Options {
             has_right_clocks: false,
             may_shard: false,
             has_accidents: false,
+            has_changes: false,
             sabotage: Sabotage::None,
         }
     }

@@ -209,6 +209,10 @@ fn pending_work_of(
             "a replica has no keys",
         ),
         (machine.shard().open().is_some(), "a move is open"),
+        (
+            machine.dataset().read().changes().outbox_bytes() > 0,
+            "an outbox has records",
+        ),
         (has_locks(&machine), "a lock has not expired"),
         (machine.commits().held().is_some(), "a slot stays held"),
         (

@@ -152,7 +152,7 @@ impl Store {
                     flush.answer_shard_command(Ok(Default::default()))
                 }
                 flush::FlushAction::ShardCommand(region, action) => {
-                    let outcome = self.propose_shard_command(region, action, 0).await;
+                    let outcome = self.propose_shard_command(region, *action, 0).await;
                     flush.answer_shard_command(outcome.ok_or(failure::AGAIN));
                 }
                 flush::FlushAction::Parts(parts) => {

@@ -11,7 +11,9 @@ use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};
 use storage::ids::FIRST_REGION;
 use storage::peer_storage::{STUB_CONTEXT, SYNCED_CONTEXT};
+use storage::proto::command::RaftCmdRequest;
 use storage::proto::store::{PeerState, RaftApplyState, RaftLocalState, RegionLocalState};
+use storage::shard::{changes_control_state, relays_changes};
 use storage::{Error, Result, keys};
 
 /// One rule broken on purpose.
@@ -156,6 +158,14 @@ pub enum Sabotage {
     IgnoreModeOfRoot,
     /// A stopping node saves only the keys of the Root.
     SaveOnlyRoot,
+    /// The Region of a change stream appends every batch that arrives.
+    IgnoreWatermarks,
+    /// After a move, the target's records do not wait for those of the source.
+    RelayOutOfTurn,
+    /// The entries that relay records are synced no sooner than other entries.
+    LeaveRelaysUnsynced,
+    /// A script that is undone leaves its record.
+    KeepUndoneRecords,
 }
 
 /// Counts down the writes until the power fails. All disks of a node share it.
@@ -298,6 +308,22 @@ fn has_shard_command(batch: &WriteBatch) -> bool {
     })
 }
 
+/// Whether the entries of a batch relay records of change streams, and change no other shared state.
+fn syncs_only_relays(batch: &WriteBatch) -> bool {
+    let values = batch
+        .clone()
+        .into_ops()
+        .into_iter()
+        .filter_map(|(_, value)| value);
+    // The data of a stored entry follows its context.
+    let entries = values.filter_map(|value| {
+        let at = (value.windows(SYNCED_CONTEXT.len())).position(|it| it == SYNCED_CONTEXT)?;
+        RaftCmdRequest::decode(value.slice(at + SYNCED_CONTEXT.len()..)).ok()
+    });
+    let requests = Vec::from_iter(entries.flat_map(|it| it.requests));
+    requests.iter().any(relays_changes) && !requests.iter().any(changes_control_state)
+}
+
 fn is_mark(key: &[u8], value: &[u8]) -> bool {
     key == keys::region_state(FIRST_REGION)
         && RegionLocalState::decode(value).is_ok_and(|state| state.state() == PeerState::Applying)
@@ -328,6 +354,9 @@ impl Engine for Disk {
         match self.sabotage {
             Sabotage::SkipFsync => self.engine.write(batch, Durability::Buffered),
             Sabotage::LeaveShardCommandsUnsynced if has_shard_command(&batch) => {
+                self.engine.write(batch, Durability::Buffered)
+            }
+            Sabotage::LeaveRelaysUnsynced if syncs_only_relays(&batch) => {
                 self.engine.write(batch, Durability::Buffered)
             }
             Sabotage::AcknowledgeBeforeFsync => {

@@ -20,6 +20,7 @@ use storage::proto::raft::MessageType;
 use super::Options;
 use super::Summary;
 use super::cache::Cache;
+use super::changes::Consumer;
 use super::checks::Record;
 use super::client::History;
 use super::injected::break_message;
@@ -57,6 +58,7 @@ pub(super) struct Scene {
     pub(super) history: RefCell<History>,
     pub(super) jobs: RefCell<Jobs>,
     pub(super) histories: Histories,
+    pub(super) consumer: RefCell<Consumer>,
     /// The longest rest of a client between two cross-Region transactions.
     pub(super) most_rest_ms: Cell<u64>,
     pub(super) record: RefCell<Record>,
@@ -101,6 +103,7 @@ impl Scene {
             history: RefCell::default(),
             jobs: RefCell::default(),
             histories: Histories::default(),
+            consumer: RefCell::default(),
             most_rest_ms: 120.into(),
             record: RefCell::default(),
             losses: RefCell::default(),

@@ -234,6 +234,7 @@ impl World {
         self.complete(Store::check_pops);
         self.complete(Store::check_transactions);
         self.rest();
+        self.check_changes();
         self.assert_linearizable();
         if self.scene.first_register.get() == 0 {
             self.assert_accounts();

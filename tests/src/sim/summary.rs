@@ -21,6 +21,8 @@ summary! {
     acknowledged,
     /// Transactions over several slots that have written, and were answered.
     transactions,
+    /// Records of change streams that were compared with the history.
+    records,
     /// Fan-outs of commands that a Region refused.
     rerouted,
     /// Jobs that blocked clients received.

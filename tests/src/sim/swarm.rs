@@ -80,11 +80,13 @@ fn vary(topology: Topology, options: Options) -> Options {
         loses_power: !options.memory_only || seed % 7 < 4,
         loses_disk: is_whole && seed % 5 == 4,
         // Each node that starts again is upgraded.
-        executes: options.executes.min(if seed % 3 == 2 {
-            level::PREVIOUS
-        } else {
-            level::NEWEST
-        }),
+        executes: options
+            .executes
+            .min(if seed % 3 == 2 && !options.has_changes {
+                level::PREVIOUS
+            } else {
+                level::NEWEST
+            }),
         ..options
     }
 }
@@ -111,6 +113,9 @@ impl Swarm {
     fn begin(world: World) -> Self {
         let scene = Rc::clone(&world.scene);
         world.elect();
+        if scene.options.has_changes {
+            world.capture_changes();
+        }
         world.start_load();
         Self {
             operator: Operator::begin(&world),

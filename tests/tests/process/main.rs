@@ -13,6 +13,7 @@ mod blocking;
 mod bloom;
 mod cache_or_store;
 mod catch_up;
+mod change_streams;
 mod clients;
 mod cold;
 mod damaged_disk;

@@ -3,6 +3,7 @@
 mod batching;
 mod bootstrap;
 mod catch_up;
+mod changes;
 mod clocks;
 mod consistency;
 mod cross_region;

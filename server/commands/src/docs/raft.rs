@@ -1,6 +1,6 @@
 //! RAFT.*, which Redis does not have.
 
-use storage::level::{ADMIN_COMMANDS, EXACT_LINK, SHARDING};
+use storage::level::{ADMIN_COMMANDS, CHANGE_STREAMS, EXACT_LINK, SHARDING};
 
 use super::{Argument, Doc};
 
@@ -17,6 +17,24 @@ pub(super) static DOCS: &[Doc] = &[
     .known_from(ADMIN_COMMANDS)
     .complexity("O(N) where N is the size of the data")
     .arguments(&[Argument::token("adopt", "ADOPT").optional()]),
+    Doc::new(
+        "raft.changes",
+        "7.2.0",
+        "Adds, deletes or lists the rules that append the changes of keys to a stream.",
+    )
+    .known_from(CHANGE_STREAMS)
+    .complexity("O(1)")
+    .arguments(&[
+        Argument::oneof(
+            "action",
+            &[
+                Argument::token("add", "ADD"),
+                Argument::token("del", "DEL"),
+                Argument::token("list", "LIST"),
+            ],
+        ),
+        Argument::string("argument").optional().multiple(),
+    ]),
     Doc::new(
         "raft.cluster",
         "7.2.0",

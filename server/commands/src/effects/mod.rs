@@ -6,7 +6,7 @@
 pub mod rules;
 
 use bytes::{Bytes, BytesMut};
-use keyspace::dataset::{Removal, Txn};
+use keyspace::dataset::{SideEffect, Txn};
 use keyspace::skew::ClockSkew;
 use resp::{Frame, FrameDecoder, encode_command};
 use storage::ids::DbIndex;
@@ -76,22 +76,17 @@ impl Effects {
     /// Adds a write that `txn` has just executed.
     pub fn add_write(&mut self, write: &Write<'_>, txn: &mut Txn<'_>) -> storage::Result<()> {
         // The write removed expired keys before it changed anything.
-        self.add_removals(txn);
+        self.add_side_effects(txn);
         match write.spec.effects {
             Some(rule) => rule(write, txn, self),
             None => unreachable!("the row of a write has a rule"),
         }
     }
 
-    /// Adds the keys and fields that expiry and eviction have removed since the last call.
-    pub fn add_removals(&mut self, txn: &mut Txn<'_>) {
-        for Removal { db, key, fields } in txn.take_removals() {
-            match fields {
-                None => self.push(db, &[b"DEL", &key]),
-                Some(fields) => {
-                    self.push_elements(db, b"HDEL", &key, fields.iter().map(Vec::as_slice))
-                }
-            }
+    /// Adds the [`SideEffect`]s since the last call.
+    pub fn add_side_effects(&mut self, txn: &mut Txn<'_>) {
+        for SideEffect { db, args } in txn.take_side_effects() {
+            self.push(db, &Vec::from_iter(args.iter().map(Vec::as_slice)));
         }
     }
 

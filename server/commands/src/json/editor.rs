@@ -234,7 +234,7 @@ impl Log {
         effects: &mut Effects,
         skew: ClockSkew,
     ) -> storage::Result<()> {
-        effects.add_removals(txn);
+        effects.add_side_effects(txn);
         let (db, key, view) = (txn.db(), &self.key[..], txn.view());
         let object = view.peek(key)?;
         let Some(root) = object.as_ref().and_then(|object| object.json()) else {

@@ -9,9 +9,10 @@ use base::process::version::TINYKV_VERSION;
 use base::stats::hot;
 use os::tls::LinkEncryption;
 use storage::ids::{RegionId, StoreId};
+use storage::proto::changes::ChangeFigures;
 use storage::proto::stats::{HotSpots, MoveReport, RegionReport, Report, SlowCommand};
 
-use super::{findings, survey};
+use super::{changes, findings, survey};
 use crate::rpc::remote::get_report;
 use crate::services::Shared;
 use storage::ids::FIRST_REGION;
@@ -85,6 +86,11 @@ impl Reports {
         leaders.max_by_key(|(_, led)| led.commit_index)
     }
 
+    /// The figures of a change stream's rule.
+    pub fn changes_of(&self, rule: u64) -> ChangeFigures {
+        changes::sum(rule, self.answered.iter().flat_map(|it| &it.changes))
+    }
+
     /// The heaviest keys and clients of all nodes.
     pub fn hot_spots(&self) -> HotSpots {
         hot::merge(
@@ -125,13 +131,27 @@ impl Reports {
 pub async fn own(topic: Topic, shared: &Shared) -> Report {
     match topic {
         Topic::State => state(shared),
-        Topic::Health => health(shared),
+        Topic::Health => Report {
+            changes: change_figures(shared).await,
+            ..health(shared)
+        },
         Topic::Survey => Report {
             survey: Some(survey::take(shared).await),
             ..state(shared)
         },
         Topic::Weights => weights(shared).await,
     }
+}
+
+/// On another thread, and only briefly, because they need locks and perhaps the disk.
+async fn change_figures(shared: &Shared) -> Vec<ChangeFigures> {
+    let regions = shared.regions.clone();
+    if regions.root().settings().change_rules.is_empty() {
+        return Vec::new();
+    }
+    let read = tokio::task::spawn_blocking(move || changes::of_node(&regions));
+    let figures = tokio::time::timeout(TIMEOUT / 2, read).await;
+    figures.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 async fn weights(shared: &Shared) -> Report {

@@ -200,9 +200,15 @@ impl Region {
         );
     }
 
-    /// How long a write has to wait for the outgoing move.
+    /// How long a write has to wait for the outgoing move, or for the outboxes of change streams.
     #[inline]
     pub(super) fn throttle_delay_for(&self, request: &Request) -> Option<Duration> {
+        self.delay_for_move(request)
+            .max(self.machine().outbox_delay())
+    }
+
+    #[inline]
+    fn delay_for_move(&self, request: &Request) -> Option<Duration> {
         let ms = Some(self.outgoing.throttle_ms.load(Ordering::Relaxed)).filter(|ms| *ms > 0)?;
         let moving = Slots::of(&self.shard().outgoing()?.slots);
         let mut slots = request.slots.iter().flat_map(|range| range.slots());

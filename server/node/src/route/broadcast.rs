@@ -109,7 +109,7 @@ impl Regions {
         loop {
             match flush.next(self) {
                 flush::FlushAction::ShardCommand(region, action) => {
-                    flush.answer_shard_command(self.propose_idempotent(region, action).await)
+                    flush.answer_shard_command(self.propose_idempotent(region, *action).await)
                 }
                 flush::FlushAction::Parts(parts) => {
                     let run = parts.iter().map(|part| self.run_part(part, Reads::Leader));

@@ -29,7 +29,7 @@ const REST_MS: u64 = 1_000;
 /// What is to be done next for a flush.
 pub enum FlushAction {
     /// Put this shard command into the Region's log, and pass its result to [`Flush::answer_shard_command`]. It may be applied twice.
-    ShardCommand(RegionId, Action),
+    ShardCommand(RegionId, Box<Action>),
     /// Run these batches side by side, and pass each answer to [`Flush::answer_part`].
     Parts(Vec<CommandBatch>),
     /// A Region has refused its part. Wait until the owners of the slots change, but no longer than this.
@@ -86,10 +86,13 @@ impl<'s> Flush<'s> {
         let next = match &mut self.phase {
             Phase::Rest => Ok(FlushAction::ShardCommand(
                 FIRST_REGION,
-                Action::RestMs(REST_MS),
+                Box::new(Action::RestMs(REST_MS)),
             )),
             Phase::Abort(moves) => match moves.pop_front() {
-                Some((source, id)) => Ok(FlushAction::ShardCommand(source, Action::Abort(id))),
+                Some((source, id)) => Ok(FlushAction::ShardCommand(
+                    source,
+                    Box::new(Action::Abort(id)),
+                )),
                 None => self.parts(node),
             },
             Phase::Flushed

@@ -12,6 +12,7 @@
 //! | `broadcast`, [`flush`] | commands about all keys |
 //! | `search` | searches over several Regions; their cursors |
 //! | `catalog`, `shard_commands` | users, functions and scripts for all Regions; shard commands |
+//! | [`relay`] | records of change streams, from one Region to another |
 //! | `levels` | waits for a feature level |
 //! | `memory_only` | the state of `memory-only` over all replicas of this node |
 //! | `share` | the slots that this node answers for, to clients of Redis Cluster |
@@ -27,6 +28,7 @@ pub mod flush;
 mod levels;
 mod memory_only;
 mod order;
+pub mod relay;
 mod remote;
 pub mod replies;
 mod routed_command;

@@ -85,7 +85,14 @@ impl Regions {
         self.result_of(self.send_internal(region, request).await?)
     }
 
-    fn result_of(&self, response: RaftCmdResponse) -> Result<ShardCommandResult, Failure> {
+    pub(super) fn result_of(
+        &self,
+        response: RaftCmdResponse,
+    ) -> Result<ShardCommandResult, Failure> {
+        if let Some(refusal) = &response.elsewhere {
+            self.learn(&refusal.owners);
+            return Err(Failure::Elsewhere);
+        }
         let outcome = ShardCommandResult::decode(response.replies).map_err(|error| {
             Failure::Refused(Refusal::Remote(format!("its reply is malformed: {error}")))
         })?;

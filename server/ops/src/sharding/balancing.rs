@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use node::region::Region;
 use node::region::failure::Failure;
-use node::route::Target;
+use node::route::{Target, relay};
 use node::services::Shared;
 use node::store::unreadable;
 use raftstore::{Member, Members, Status};
@@ -168,6 +168,10 @@ async fn carry_out(
             return Ok(());
         }
         PlacementTask::Slots(Slots::RemoveRegion(id)) => {
+            if !relay::is_drained(regions, id).await {
+                sleep(POLL_INTERVAL).await;
+                return Ok(());
+            }
             regions.inherit_scripts(id).await?;
             (Action::RemoveRegion(id.get()), None)
         }

@@ -7,6 +7,7 @@
 //! | the Root's leader: chooses the Root's voters | [`voters`] | `balancing` |
 //! | the Root's leader: gives room to large and hot slots | [`weights`] | `balancing`, `survey` |
 //! | a Region's leader: carries out its moves, deletes what they leave behind | [`mover`], `pace` | `moving` |
+//! | a Region's leader: delivers the records of change streams | [`node::route::relay`] | `relaying` |
 //! | every node: hands Regions to the nodes that should lead them | [`leaders`] | [`leaders`] |
 //!
 //! All state that must survive a node is in the logs. A new leader ends any move that its predecessor left open: the move is aborted unless
@@ -20,6 +21,7 @@ mod moving;
 mod nodes;
 mod pace;
 pub mod placement;
+mod relaying;
 mod survey;
 pub mod voters;
 pub mod weights;
@@ -40,6 +42,7 @@ pub async fn run(shared: &Arc<Shared>) -> ! {
         never = balancing::run(shared) => never,
         never = leaders::run(shared) => never,
         never = shared.regions.for_each_region(|region| moving::run(shared, region)) => never,
+        never = shared.regions.for_each_region(|region| relaying::run(shared, region)) => never,
     }
 }
 

@@ -19,6 +19,7 @@ use state_machine::Machine;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Decision, Move, MoveChunk, ShardCommandResult};
+use storage::shard::Slots;
 
 use super::pace::MovePace;
 
@@ -291,6 +292,10 @@ impl Mover {
                 .map(|_| source.commits().handed_over(&self.plan.slots))
                 .filter(|it| it.encoded_len() > 0)
                 .map(Box::new),
+            streams: total_keys.and_then(|_| {
+                let (dataset, slots) = (source.dataset().read(), Slots::of(&self.plan.slots));
+                dataset.changes().handed_over(&slots).map(Box::new)
+            }),
         };
         self.chunks += 1;
         self.progress.bytes += chunk.encoded_len() as u64;

@@ -74,8 +74,12 @@ pub fn make(
     let lacking = data.read().lacking_of(&whole);
     data.apply_shard_command(Action::Catalog(lacking), now_ms)?;
     let index = data.index().next();
-    (data.machine.change().begin(index, FIRST_TERM, now_ms, 0))
-        .become_recovered(recovered, &recovery_source.owners);
+    {
+        let mut dataset = data.machine.change();
+        let mut txn = dataset.begin(index, FIRST_TERM, now_ms, 0);
+        txn.become_recovered(recovered, &recovery_source.owners);
+        txn.report_lost_changes()?;
+    }
     data.checkpoint()?;
     drop(data);
     Ok(recover::rename(&**kv, lost, recovered)?)

@@ -15,8 +15,8 @@ use storage::proto::command::{
     DeleteExpired, ExpiredKey, RaftCmdRequest, RaftCmdResponse, Request, RequestHeader, StateCheck,
 };
 use storage::proto::store as pb;
-use storage::shard::changes_control_state;
 use storage::shard::commit::step_of;
+use storage::shard::{changes_control_state, relays_changes};
 
 use crate::apply::Callback;
 use crate::apply::timeline::Timeline;
@@ -384,7 +384,9 @@ impl Peer {
                 .iter()
                 .any(|it| it.users.is_some() || !it.settings.is_empty() || it.changes_definitions);
         // Any context keeps the entry off the store thread.
-        let context = if is_for_witnesses || coalesced.requests.iter().any(changes_control_state) {
+        let is_synced =
+            |it| changes_control_state(it) || (relays_changes(it) && !self.is_memory_only());
+        let context = if is_for_witnesses || coalesced.requests.iter().any(is_synced) {
             SYNCED_CONTEXT.to_vec()
         } else if takes_long {
             TAKES_LONG.to_vec()

@@ -136,6 +136,17 @@ function drawBuilding({ building }) {
   fill("building", [table(["", "Indexes", "Progress of the slowest index"], rows)]);
 }
 
+function drawStreams({ streams }) {
+  document.getElementById("streams").parentElement.hidden = !streams.length;
+  const rows = streams.map(({ stream, db, prefix, maxlen, figures, outboxBytes }) => {
+    const [length, lag, ...losses] = figures ?? Array(4).fill(null);
+    const shown = (count, tone) => element("span", count ? tone : "", count === null ? "–" : asCount(count));
+    const counts = [shown(length, ""), shown(lag, 2 * lag > maxlen ? "warn" : ""), ...losses.map((count) => shown(count, "bad"))];
+    return [element("code", "", stream), `${db}`, element("code", "", prefix), asCount(maxlen), ...counts, asBytes(outboxBytes)];
+  });
+  fill("streams", [table(["Stream", "Database", "Prefix", "MAXLEN", "Length", "Lag", "Trimmed unread", "Dropped", "In outboxes"], rows)]);
+}
+
 function slowCommand(slow, stages) {
   const words = slow.args.join(" ");
   const command = words.length > MAX_COMMAND_CHARS ? `${words.slice(0, MAX_COMMAND_CHARS)}…` : words;
@@ -300,6 +311,7 @@ function draw(figures) {
   drawHeaviest("keys", figures);
   drawCrossing(figures);
   drawBuilding(figures);
+  drawStreams(figures);
   document.querySelectorAll(".window").forEach((label) => label.replaceChildren(`sampled, last ${Math.round(figures.hotMs / 1000)} s`));
   drawSlowLog(figures);
 }

@@ -7,6 +7,7 @@ use node::services::Shared;
 use ops::admin::raft::status::ClusterStatus;
 use serde_json::{Value, json};
 use storage::ids::StoreId;
+use storage::proto::changes::ChangeRule;
 use storage::proto::stats::{Load, Report, Second, SlowCommand};
 
 use super::cluster::{member, sharding, totals};
@@ -74,6 +75,7 @@ fn figures(shared: &Shared, reports: &Reports) -> Value {
         .into_iter()
         .take(SLOW_ROWS)
         .map(slow_command);
+    let rules = &shared.regions.root().settings().change_rules;
     let building = reports.answered.iter().filter(|it| it.building_indexes > 0);
     let building = building.map(|it| json!({"node": it.store_id, "indexes": it.building_indexes, "percent": it.indexed_percent}));
     json!({
@@ -91,7 +93,26 @@ fn figures(shared: &Shared, reports: &Reports) -> Value {
         "clients": heaviest(&hot.clients, &total),
         "crossing": {"hotMs": crossing.duration_ms, "total": load(&crossed), "keys": heaviest(&crossing.keys, &crossed)},
         "building": Value::from_iter(building),
+        "streams": Value::from_iter(rules.iter().map(|it| change_stream(it, reports))),
         "slow": Value::from_iter(slow),
+    })
+}
+
+fn change_stream(rule: &ChangeRule, reports: &Reports) -> Value {
+    let figures = reports.changes_of(rule.id);
+    let of_stream = [
+        figures.length,
+        figures.lag,
+        figures.trimmed_unread,
+        figures.dropped,
+    ];
+    json!({
+        "stream": readable(&rule.stream),
+        "db": rule.db,
+        "prefix": readable(&rule.prefix),
+        "maxlen": rule.max_len,
+        "figures": figures.has_stream.then_some(of_stream),
+        "outboxBytes": figures.outbox_bytes,
     })
 }
 

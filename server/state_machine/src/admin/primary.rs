@@ -392,6 +392,7 @@ impl Execution<'_, '_> {
                     stop = Some(EarlyStop { executed, db });
                     break;
                 }
+                self.txn.record_captured()?;
                 self.txn.begin_atomic_unit();
             }
             let args = args?;

@@ -64,7 +64,16 @@ impl Execution<'_, '_> {
     pub(crate) fn shard_command(&mut self, command: &ShardCommand) -> storage::Result<()> {
         let took_effect = self.txn.apply_shard_command(command)?;
         self.txn.note_reply(&[took_effect.into()]);
+        let mut outbox = None;
         match command.action.as_ref().filter(|_| took_effect) {
+            Some(Action::AddChangeRule(_) | Action::DeleteChangeRule(_)) => {
+                self.machine.note_settings(self.txn.dataset());
+            }
+            Some(Action::TakeChanges(take)) if self.context.makes_replies => {
+                outbox = Some(self.txn.outbox_page(take));
+                // The relay must not find the dropped chunks still published.
+                self.machine.outboxes.note(self.txn.dataset());
+            }
             Some(Action::Script(source)) => {
                 drop(self.txn.keep_script(script::digest(source), source, false))
             }
@@ -84,7 +93,15 @@ impl Execution<'_, '_> {
         self.machine.note_commits(self.txn.dataset());
         let (shard, is_frequent) = (
             self.txn.dataset().shard(),
-            matches!(command.action, Some(Action::Chunk(_) | Action::Purge(_))),
+            matches!(
+                command.action,
+                Some(
+                    Action::Chunk(_)
+                        | Action::Purge(_)
+                        | Action::TakeChanges(_)
+                        | Action::DeliverChanges(_)
+                )
+            ),
         );
         self.machine.shard.set(
             shard,
@@ -95,6 +112,7 @@ impl Execution<'_, '_> {
             took_effect,
             state,
             at_ms: self.txn.now_ms(),
+            outbox,
         }
         .encode_raw(&mut self.replies);
         Ok(())

@@ -105,7 +105,7 @@ impl Execution<'_, '_> {
 
     /// Ends an atomic unit of `request`, and serves the blocked clients for which it has brought something.
     pub(crate) fn serve_blocked(&mut self, request: &Request) -> storage::Result<()> {
-        self.end_atomic_unit();
+        self.end_atomic_unit()?;
         self.serve_readers()?;
         while let Some(key) = self.standby.named.pop_front() {
             self.context.invalidations.by(request.client).announce();
@@ -148,7 +148,7 @@ impl Execution<'_, '_> {
         let replies_so_far = std::mem::take(&mut self.replies);
         let is_served = self.take(&blocked_client)?;
         let reply = std::mem::replace(&mut self.replies, replies_so_far);
-        self.end_atomic_unit();
+        self.end_atomic_unit()?;
         self.context
             .invalidations
             .by(blocked_client.client)

@@ -34,6 +34,7 @@
 //! | | their collections: `part` (under the lock), `loading` (whole, without the lock), `fetching` (a part for one reader) |
 //! | `unlocked` | commands without the lock: `read_snapshot` (long reads), `speculation` and `speculative_results` (long writes) |
 //! | `sharded`, `catalog` | which keys count, and the `export` of moving slots; what all Regions have, such as scripts, users and search indexes |
+//! | `changes` | change streams: their rules, and the `outbox` of records for other Regions |
 //! | `private` | a data set on which cross-Region transactions run; `held` (the Regions as its disk) |
 //! | `reset`, `memory_snapshot` | with `memory-only`: the loss of all keys, and the new beginning; snapshots that bypass the disk |
 //! | `defrag` | moves allocations out of sparse pages |
@@ -41,6 +42,7 @@
 
 mod capacity;
 mod catalog;
+mod changes;
 mod check;
 mod checkpoint;
 mod cold;
@@ -93,6 +95,9 @@ pub use catalog::update::CatalogSnapshot;
 pub use catalog::users::{StoredUsers, UserTable};
 pub use catalog::vocabulary::{WordLists, word_change_bytes};
 pub use catalog::{CACHE_SETTING, StoredCatalog};
+pub use changes::{
+    ChangeOp, ChangeStreams, MAX_OUTBOX_BYTES, MAX_RULES, RuleConflict, first_batch,
+};
 pub use check::{CheckCursor, Checked};
 pub use checkpoint::cleanup::{Cleanup, CleanupDone};
 pub use checkpoint::write_set::{Indexes, SearchIndex};
@@ -123,7 +128,7 @@ pub use sharded::export::{Export, Exported};
 pub use sizes::SizeCounts;
 pub use snapshot::RECORD_FORMAT;
 pub use stats::{DatasetStats, Lookups};
-pub use txn::{Expiry, MISSED, Removal, SourceKey, Txn};
+pub use txn::{Expiry, MISSED, SideEffect, SourceKey, Txn};
 pub use unlocked::large_slots::{LargeSlots, WorkLimits};
 pub use unlocked::read_snapshot::ReadSnapshot;
 pub use unlocked::speculation::{Speculation, TargetKey};
@@ -164,6 +169,7 @@ pub struct Dataset {
     capacity: Capacity,
     residency: cold::residency::Residency,
     catalog: StoredCatalog,
+    changes: ChangeStreams,
     watches: Watches,
     observers: Observers,
     work: WorkLimits,
@@ -278,6 +284,7 @@ impl Dataset {
             capacity: Capacity::default(),
             residency: cold::residency::Residency::default(),
             catalog: StoredCatalog::default(),
+            changes: ChangeStreams::default(),
             watches: Watches::default(),
             observers: Observers::default(),
             work: WorkLimits::new(0, u64::MAX),
@@ -368,6 +375,12 @@ impl Dataset {
     #[inline]
     pub fn catalog(&self) -> &StoredCatalog {
         &self.catalog
+    }
+
+    /// The rules and outboxes of change streams.
+    #[inline]
+    pub fn changes(&self) -> &ChangeStreams {
+        &self.changes
     }
 
     /// The recent changes, for WATCH.

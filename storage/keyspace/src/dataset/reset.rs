@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{ALL_DB_COUNT, LogIndex};
+use storage::proto::changes::ChangeState;
 use storage::proto::shard::Catalog;
 use storage::proto::store::Pause;
 use storage::{Error, Result};
@@ -137,6 +138,7 @@ impl Dataset {
         }
         self.residency.loads.forget_due();
         self.uploads.clear();
+        self.changes.state = ChangeState::default();
         self.moving = Moving::default();
         self.checked = None;
     }

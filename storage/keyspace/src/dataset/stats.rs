@@ -145,7 +145,7 @@ impl Dataset {
             .map(super::memory::database::Database::data_bytes)
             .sum();
         let catalog = self.catalog.memory_bytes() + self.databases.definition_bytes();
-        (data + catalog) as u64 + self.databases.index_bytes()
+        (data + catalog) as u64 + self.databases.index_bytes() + self.changes.outbox_bytes()
     }
 
     /// Accounted bytes of what waits to be written to disk: the write set, the catalog's changes and the checkpoint under way.

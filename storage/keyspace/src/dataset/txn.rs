@@ -1,8 +1,10 @@
 //! Writes: the execution of one log entry.
 
 mod arrival;
+mod capture;
 mod catalog;
 mod change_set;
+mod change_stream;
 mod changed_elements;
 mod collections;
 mod discards;
@@ -14,6 +16,7 @@ mod paged;
 mod parts;
 mod primary;
 mod recent;
+mod relay;
 mod reserved;
 mod savepoint;
 mod shard;
@@ -62,15 +65,13 @@ pub enum Expiry {
 /// The event for a key that a read did not find. Only the node that serves the read publishes it.
 pub const MISSED: &str = "keymiss";
 
-/// A removal by expiry or eviction. A Redis replica removes nothing on its own, so each removal must be sent to it.
+/// A write that no command has named, such as an expiry or an append to a change stream. A Redis replica must be sent each one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Removal {
+pub struct SideEffect {
     /// The logical database.
     pub db: DbIndex,
-    /// The key.
-    pub key: Box<[u8]>,
-    /// The removed fields of a hash. `None` if the whole key was removed.
-    pub fields: Option<Vec<Vec<u8>>>,
+    /// The command that has the same effect, its name first.
+    pub args: Vec<Vec<u8>>,
 }
 
 /// Executes one log entry. Everything here is deterministic: the same entries on the same state give the same state.
@@ -84,6 +85,8 @@ pub struct Txn<'a> {
     db: DbIndex,
     physical: PhysicalDb,
     index: LogIndex,
+    /// See [`Self::set_term`].
+    term: u64,
     now_ms: u64,
     expiry_ms: u64,
     /// See [`Self::skew_ms`].
@@ -94,8 +97,9 @@ pub struct Txn<'a> {
     json_module: Option<JsonModule>,
     /// The delivery time of stream entries, if it is not the entry's time: see [`Self::set_delivery_ms`].
     delivery_ms: Option<u64>,
-    /// The removals by expiry and eviction, after [`Self::record_removals`].
-    removals: Option<Vec<Removal>>,
+    /// `Some` after [`Self::record_side_effects`].
+    side_effects: Option<Vec<SideEffect>>,
+    captured: capture::Captured,
     /// The result of the last trim of a stream: see [`Self::trimmed`].
     trimmed: Trimmed,
     seed: u64,
@@ -138,13 +142,15 @@ impl<'a> Txn<'a> {
             db,
             physical,
             index,
+            term: 0,
             now_ms,
             expiry_ms: now_ms,
             skew_ms: 0,
             suspends_expiry: false,
             json_module: None,
             delivery_ms: None,
-            removals: None,
+            side_effects: None,
+            captured: capture::Captured::default(),
             trimmed: Trimmed::default(),
             seed,
             touches: true,
@@ -268,17 +274,15 @@ impl<'a> Txn<'a> {
         self.delivery_ms = at_ms;
     }
 
-    /// Keeps a list of what expiry and eviction remove in this entry.
-    pub fn record_removals(&mut self) {
-        self.removals = Some(Vec::new());
+    /// Keeps a list of this entry's side effects.
+    pub fn record_side_effects(&mut self) {
+        self.side_effects = Some(Vec::new());
     }
 
-    /// Takes the removals recorded since the last call.
-    pub fn take_removals(&mut self) -> Vec<Removal> {
-        self.removals
-            .as_mut()
-            .map(std::mem::take)
-            .unwrap_or_default()
+    /// Takes the side effects recorded since the last call.
+    pub fn take_side_effects(&mut self) -> Vec<SideEffect> {
+        let recorded = self.side_effects.as_mut();
+        recorded.map(std::mem::take).unwrap_or_default()
     }
 
     /// A counter that rises with each [`Self::notify`].
@@ -343,8 +347,13 @@ impl<'a> Txn<'a> {
 
     /// Reads another database at the entry's time.
     pub fn view_of(&self, db: DbIndex) -> View<'_> {
+        self.view_at(db, self.expiry_ms)
+    }
+
+    #[inline]
+    fn view_at(&self, db: DbIndex, at_ms: u64) -> View<'_> {
         let max_bytes = self.limits.command_max_bytes;
-        View::new(self.dataset, db, self.expiry_ms)
+        View::new(self.dataset, db, at_ms)
             .in_entry(self.order(), max_bytes, self.skew_ms)
             .with_positions(&self.recent)
     }
@@ -517,6 +526,7 @@ impl<'a> Txn<'a> {
         };
         let (expire_at_ms, fields) = (entry.expire_at_ms(), entry.next_field_expiry_ms());
         if is_expired(expire_at_ms, self.expiry_ms) {
+            self.capture_expiry(db, at, key)?;
             self.erase(db, at, key);
             self.note_expired(db, key);
             return Ok(false);
@@ -536,6 +546,7 @@ impl<'a> Txn<'a> {
             return Ok(false);
         };
         if is_expired(stored.expire_at_ms, self.expiry_ms) {
+            self.capture_expiry(db, at, key)?;
             self.erase_cold(db, at, key, &stored)?;
             self.note_expired(db, key);
             return Ok(false);
@@ -564,11 +575,23 @@ impl<'a> Txn<'a> {
         self.note_removal(db, key, None);
     }
 
+    /// Notes that the server has removed a key, or these `fields` of a hash.
     fn note_removal(&mut self, db: PhysicalDb, key: &[u8], fields: Option<Vec<Vec<u8>>>) {
-        let db = self.logical(db);
-        if let Some(removals) = &mut self.removals {
-            let key = key.into();
-            removals.push(Removal { db, key, fields });
+        match fields {
+            None => self.note_side_effect(self.logical(db), || vec![b"DEL".into(), key.into()]),
+            Some(fields) if fields.is_empty() => {}
+            Some(fields) => self.note_side_effect(self.logical(db), || {
+                [b"HDEL".into(), key.into()]
+                    .into_iter()
+                    .chain(fields)
+                    .collect()
+            }),
+        }
+    }
+
+    fn note_side_effect(&mut self, db: DbIndex, args: impl FnOnce() -> Vec<Vec<u8>>) {
+        if let Some(side_effects) = &mut self.side_effects {
+            side_effects.push(SideEffect { db, args: args() });
         }
     }
 
@@ -610,7 +633,7 @@ impl<'a> Txn<'a> {
             .note_touch(KeyFingerprint::new(logical, at));
     }
 
-    /// Notes a change of a key in any database, for WATCH and client-side caching. Not for expiry: see [`super::watch`].
+    /// Notes a change of a key in any database, for WATCH, client-side caching and change streams. Not for expiry: see [`super::watch`].
     #[inline]
     pub(super) fn note_change(
         &mut self,
@@ -622,6 +645,9 @@ impl<'a> Txn<'a> {
         let logical = self.logical(db);
         if logical.is_staging() {
             return;
+        }
+        if self.dataset.changes.has_rules() {
+            self.capture_write(logical, at, key);
         }
         if !self.dataset.counts_lookups() {
             self.dataset.note_modified(db, at, key);

@@ -17,7 +17,7 @@ mod transactions;
 use tests::process::{Server, say};
 
 /// Sends `RAFT.SHARD order` to the first node, and waits until all say that it is carried out.
-fn shard(nodes: &[Server], order: &str) {
+pub(super) fn shard(nodes: &[Server], order: &str) {
     assert_eq!(
         say(&mut nodes[0].client(), &format!("RAFT.SHARD {order}")),
         "OK"

@@ -22,7 +22,7 @@ pub(super) fn created(
     txn: &mut Txn<'_>,
     effects: &mut Effects,
 ) -> Result<()> {
-    effects.add_removals(txn);
+    effects.add_side_effects(txn);
     let (db, view) = (txn.db(), txn.view());
     for key in rules.iter().map(|rule| &rule.destination[..]).chain([key]) {
         if let Some(object) = view.peek(key)? {

@@ -76,6 +76,11 @@ impl Exposition {
         self.line("", "", value);
     }
 
+    /// A sample with these labels, which have commas between them.
+    pub(super) fn labelled(&mut self, labels: &str, value: impl Display) {
+        self.line("", labels, value);
+    }
+
     /// One sample for each value of the label `name`.
     pub(super) fn by(
         &mut self,

@@ -16,6 +16,7 @@ use base::stats::process::{self, CpuTimes, ProcessMemory};
 use base::stats::{Histogram, Latencies, Stats};
 use commands::script::Kept;
 use keyspace::dataset::DatasetStats;
+use node::health::changes;
 use node::region::{IndexStatus, Region, Root};
 use node::services::backups::BackupFacts;
 use node::services::saves::SavesFacts;
@@ -24,6 +25,7 @@ use node::store::counters::Rates;
 use os::allocator::Fragmentation;
 use raftstore::Status;
 use state_machine::MemoryOnlyStatus;
+use storage::proto::changes::ChangeFigures;
 use storage::proto::store::Primary;
 use transport::LinkStatus;
 
@@ -59,6 +61,7 @@ struct Parts {
     calls: OnceCell<u64>,
     commands: OnceCell<Vec<CommandCounters>>,
     latencies: OnceCell<Latencies>,
+    changes: OnceCell<Vec<ChangeFigures>>,
 }
 
 /// One command in `commandstats`.
@@ -306,6 +309,11 @@ impl<'s> Facts<'s> {
             *errors.entry(code).or_default() += count;
         }
         errors
+    }
+
+    /// The figures of change streams in each Region of this node.
+    pub(super) fn changes(&self) -> &[ChangeFigures] {
+        (self.kept.changes).get_or_init(|| changes::of_node(&self.shared.regions))
     }
 
     pub(super) fn latencies(&self) -> &Latencies {

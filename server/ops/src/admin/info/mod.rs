@@ -9,6 +9,7 @@
 //! | `search`, `keysizes` | sections that look into every index or key |
 //! | [`text`], `exposition` | the text formats of INFO and of Prometheus |
 
+mod changes;
 pub(super) mod exposition;
 pub(super) mod facts;
 mod fields;

@@ -25,7 +25,7 @@ use super::row::{
     Row, Section, bytes, counter, family, fixed, flag, group, metric, number, recorded, section,
     text, timer,
 };
-use super::{replication, samples};
+use super::{changes, replication, samples};
 use crate::cluster::record::shown_identity;
 
 /// The sections of INFO.
@@ -46,12 +46,31 @@ pub(super) static SECTIONS: &[Section] = &[
     section("Cluster", &[flag("cluster_enabled", |f| f.settings.cluster_enabled)]),
     section("Keyspace", &[group(|f, text| fields::databases(&f.keyspace(), text))]),
     section("Raft", RAFT),
+    section("Changes", CHANGES),
 ];
 
 /// All rows.
 pub(in crate::admin) fn rows() -> impl Iterator<Item = &'static Row> {
     SECTIONS.iter().flat_map(|it| it.rows).chain(NOT_IN_INFO)
 }
+
+#[rustfmt::skip]
+const CHANGES: &[Row] = &[
+    number("change_rules", |f| f.root().settings().change_rules.len() as u64),
+    group(changes::fields),
+    family("change_stream_max_length", "The MAXLEN of a change stream's rule.",
+        |f, page| changes::samples(f, page, |rule, _| Some(rule.max_len))),
+    family("change_stream_length", "Records in a change stream.",
+        |f, page| changes::samples(f, page, |_, it| it.has_stream.then_some(it.length))),
+    family("change_stream_lag", "Records that the slowest consumer group has not been given yet.",
+        |f, page| changes::samples(f, page, |_, it| it.has_stream.then_some(it.lag))),
+    family("change_stream_trimmed_unread_total", "Records that were trimmed before the slowest consumer group got them.",
+        |f, page| changes::samples(f, page, |_, it| it.has_stream.then_some(it.trimmed_unread))),
+    family("change_stream_dropped_total", "Records that were dropped, because the key of the stream has another type or no IDs left.",
+        |f, page| changes::samples(f, page, |_, it| it.has_stream.then_some(it.dropped))),
+    family("change_stream_outbox_bytes", "Records in this node's Regions that wait for the Region of their stream.",
+        |f, page| changes::samples(f, page, |_, it| Some(it.outbox_bytes))),
+];
 
 #[rustfmt::skip]
 const SERVER: &[Row] = &[

@@ -5,6 +5,7 @@
 //! A reply for people is a single text, which redis-cli shows as text only with `-3`. With TEXT as the last argument, the reply is an array
 //! of lines, which is readable in any client.
 
+mod changes;
 mod dry_run;
 mod import;
 mod members;
@@ -62,6 +63,9 @@ pub static COMMANDS: &[AdminCommand] = &[
     row("raft.shard", -2, |call| Box::pin(shard::shard(call)))
         .flags(OPERATOR)
         .waits_on_purpose(),
+    row("raft.changes", -2, |call| Box::pin(changes::changes(call)))
+        .flags(OPERATOR)
+        .databases(&DbUse::ALL),
     row("raft.snapshot", 1, |call| Box::pin(snapshot(call))).flags(OPERATOR),
     row("raft.backup", -1, |call| Box::pin(backup(call)))
         .flags(OPERATOR)

@@ -123,6 +123,11 @@ impl Peer {
         }
     }
 
+    /// Whether the log has turned the mode on.
+    pub(super) fn is_memory_only(&self) -> bool {
+        self.memory_only.status().is_on
+    }
+
     /// Refuses to begin REPLICAOF while a member has the directive, because a witness could not execute its entries.
     #[inline]
     pub(crate) fn check_memory_only(&self, request: &Request) -> Result<()> {

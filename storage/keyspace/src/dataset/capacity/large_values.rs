@@ -155,7 +155,8 @@ impl Dataset {
                     element_bytes: 0,
                 },
                 is_oversized: counted_bytes > most_bytes.max(limits.data_bytes()),
-                is_evictable: measured.expire_at_ms.is_some() || !limits.policy.is_volatile(),
+                is_evictable: (measured.expire_at_ms.is_some() || !limits.policy.is_volatile())
+                    && !self.changes.is_stream(db, key),
             });
             true
         });

@@ -1,5 +1,5 @@
 //! The catalog, which entries of every Region need: users, functions, loaded scripts, the definitions of search indexes, synonyms and
-//! dictionaries, settings, the pause, and any Redis Cluster copy.
+//! dictionaries, settings with the rules of change streams, the pause, and any Redis Cluster copy.
 //!
 //! It changes only in the Root, which counts the changes. Each other Region has a copy, which a shard command brings up to date.
 //!
@@ -93,6 +93,7 @@ impl Dataset {
     pub(super) fn set_settings(&mut self, settings: ClusterSettings) {
         let is_cache = settings.values.contains_key(CACHE_SETTING);
         self.capacity.declare_cache(is_cache);
+        self.changes.set_rules(&settings.change_rules);
         self.catalog.settings = settings;
     }
 

@@ -295,6 +295,7 @@ impl Dataset {
         if !self.cache().evicts()
             || !self.shard.serves(Slot(at.slot))
             || candidate.written < database.flushed_at
+            || self.is_spared(*db, key)
         {
             return None;
         }

@@ -18,6 +18,7 @@
 //! | `c` | ClusterSettings; absent until the first change |
 //! | `m` | ShardState; absent in a cluster that never was sharded |
 //! | `t` | CommitRecord; absent until the first cross-Region transaction |
+//! | `o` | ChangeState; absent without rules for change streams |
 //! | `h` | Pause; absent until the first CLIENT PAUSE or UNPAUSE |
 //! | `p` | unfinished uploads, each id:u64 slot:u16 db:u8 incarnation:u64 length:u64 time:u64; absent without any |
 //! | `g` slot:u16 db:u8 incarnation:u64 | a large collection that is gone; its elements are to be deleted |
@@ -25,6 +26,7 @@
 use bytes::Bytes;
 use prost::Message;
 use storage::ids::ALL_DB_COUNT;
+use storage::proto::changes::ChangeState;
 use storage::proto::shard::{CommitRecord, IndexDefinitions, ShardState};
 use storage::proto::store::{ClusterSettings, Pause, Primary};
 use storage::shard::Shard;
@@ -52,6 +54,7 @@ const PRIMARY: &[u8] = b"r";
 const SETTINGS: &[u8] = b"c";
 const SHARD: &[u8] = b"m";
 const COMMITS: &[u8] = b"t";
+const CHANGES: &[u8] = b"o";
 const RECENT: &[u8] = b"w";
 
 /// The system records that the next checkpoint writes, as key and value. A value of `None` deletes the record.
@@ -76,6 +79,8 @@ pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
     }
     let record = dataset.commits.record().encode_to_vec();
     put(COMMITS, (!record.is_empty()).then(|| record.into()));
+    let record = dataset.changes.state.encode_to_vec();
+    put(CHANGES, (!record.is_empty()).then(|| record.into()));
     let (pause, settings) = (dataset.catalog.pause(), dataset.catalog.settings());
     if pause.version > 0 {
         put(PAUSE, Some(pause.encode_to_vec().into()));
@@ -150,6 +155,10 @@ pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
                 let record = CommitRecord::decode(value)
                     .map_err(|error| Error::corrupt("transactions", error.to_string()))?;
                 dataset.commits = CommitState::of(record).into();
+            }
+            Some(CHANGES) => {
+                dataset.changes.state = ChangeState::decode(value)
+                    .map_err(|error| Error::corrupt("change streams", error.to_string()))?;
             }
             Some(PAUSE) => {
                 dataset.catalog.pause = Pause::decode(value)

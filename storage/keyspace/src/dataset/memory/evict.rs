@@ -204,7 +204,9 @@ impl Chooser {
             true => self.sample_of_expiring(dataset, &mut random),
             false => self.sample(dataset, |_| true),
         };
-        candidates.retain(|(_, entry)| !is_expired(entry.expire_at_ms(), now_ms));
+        candidates.retain(|(db, entry)| {
+            !is_expired(entry.expire_at_ms(), now_ms) && !dataset.is_spared(*db, entry.key())
+        });
         let mut candidates: Vec<(u64, PhysicalDb, &Entry)> = candidates
             .into_iter()
             .map(|(db, entry)| (policy.eviction_score(entry, now_ms, &mut random), db, entry))
@@ -294,6 +296,12 @@ impl Chooser {
 }
 
 impl Dataset {
+    /// Whether a key is never evicted. A change stream would take its groups and its undelivered records along.
+    pub(crate) fn is_spared(&self, db: PhysicalDb, key: &[u8]) -> bool {
+        let is_stream = |db| self.changes.is_stream(db, key);
+        self.changes.has_rules() && self.databases.logical(db).is_some_and(is_stream)
+    }
+
     /// The number of keys in memory that have an expiry.
     pub(crate) fn expiring_keys(&self) -> u64 {
         self.databases.iter().map(|it| it.expiry.keys()).sum()

@@ -23,6 +23,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use storage::engine::Reader;
 use storage::ids::{DB_COUNT, DbIndex, FIRST_REGION, LogIndex, RegionId, Slot};
+use storage::proto::changes::SlotRecords;
 use storage::proto::command::ScriptReads;
 use storage::proto::remote::HeldQuery;
 use storage::proto::remote::held_query::Of;
@@ -32,6 +33,7 @@ use storage::{Error, Result, level};
 
 use self::held::HeldRecords;
 use self::source::{HeldSource, Missing, MissingSlots};
+use crate::dataset::changes::encoding::RESET;
 use crate::dataset::checkpoint::write_set::Departures;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::PhysicalDb;
@@ -75,6 +77,8 @@ pub(super) struct Notes {
     read: Mutex<Option<BTreeSet<Bytes>>>,
     /// The values that its entries have loaded from the Regions.
     pub(super) loaded: LoadedKeys,
+    /// See [`ChangeSet::captured`].
+    pub(super) captured: Vec<SlotRecords>,
 }
 
 impl Notes {
@@ -119,13 +123,14 @@ impl PrivateDataset {
     /// The applied index of a new private data set. The incarnations below it are for the Regions' collections.
     pub const FIRST_INDEX: LogIndex = LogIndex(1 << 32);
 
-    /// A private data set with the keys of `source`, and with the scripts, functions and pause of the `coordinator`.
+    /// A private data set with the keys of `source`, and with the scripts, functions, pause and change rules of the `coordinator`.
     pub fn new(coordinator: &RwLock<Dataset>, source: HeldSource) -> Result<Self> {
         let mut dataset = {
             let coordinator = coordinator.read();
             let mut dataset = coordinator.scratch()?;
             dataset.catalog.programs = coordinator.programs().shared();
             dataset.catalog.pause = coordinator.catalog.pause;
+            dataset.changes.rules = Arc::clone(&coordinator.changes.rules);
             dataset
         };
         dataset.shard = Arc::new(Shard::new(FIRST_REGION));
@@ -134,6 +139,7 @@ impl PrivateDataset {
             used: Mutex::default(),
             read: Mutex::default(),
             loaded: LoadedKeys::default(),
+            captured: Vec::new(),
         }));
         dataset.applied.applied_index = Self::FIRST_INDEX.get();
         dataset.watches.recent.begin(Self::FIRST_INDEX);
@@ -227,6 +233,14 @@ impl PrivateDataset {
         {
             if let Some((_, at, _)) = watch::decode_change(key) {
                 sets.of(Slot(at.slot))?.used.push(key);
+            }
+        }
+        for records in dataset.private.iter().flat_map(|it| &it.captured) {
+            let captured = &mut sets.of(Slot(records.slot as u16))?.captured;
+            // An overflow gives each slot a `reset`, and one for the Region is enough.
+            let is_repeated = |it: &SlotRecords| it.rule == records.rule && it.records == RESET;
+            if records.records != RESET || !captured.last().is_some_and(is_repeated) {
+                captured.push(records.clone());
             }
         }
         for event in events {

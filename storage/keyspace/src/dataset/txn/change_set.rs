@@ -113,6 +113,6 @@ impl Txn<'_> {
             }
         }
         self.dataset.counters.changes += changes.counted;
-        Ok(())
+        self.send_captured(&changes.captured)
     }
 }

@@ -81,6 +81,7 @@ impl Txn<'_> {
         stored: &Stored,
     ) -> Result<()> {
         let db = self.physical;
+        self.capture_expiry(db, at, key)?;
         self.dataset.counters.expired_fields += elements_of(stored.meta()?);
         self.note(db, "hexpired", key);
         if self.dataset.observers.records_fields() {
@@ -149,6 +150,7 @@ impl Txn<'_> {
         let all = names(hash.filter(|_| is_over && self.dataset.observers.records_fields()));
         self.note(db, "hexpired", key);
         if is_over {
+            self.capture_expiry(db, at, key)?;
             self.dataset.observers.name_fields(self.logical(db), all);
             // The whole hash is deleted at once, however many fields it has.
             self.dataset.counters.expired_fields += fields as u64;
@@ -178,12 +180,12 @@ impl Txn<'_> {
         self.dataset.counters.expired_fields += count as u64;
     }
 
-    /// An edit that removes up to `limit` expired fields. It returns their number, and their names if removals or fields are recorded.
+    /// An edit that removes up to `limit` expired fields. It returns their number, and their names if side effects or fields are recorded.
     fn remover(
         &self,
         limit: usize,
     ) -> impl FnOnce(&mut Hash, &mut Edit<'_>) -> (usize, Vec<Vec<u8>>) + use<> {
-        let wants_names = self.removals.is_some() || self.dataset.observers.records_fields();
+        let wants_names = self.side_effects.is_some() || self.dataset.observers.records_fields();
         move |hash, edit| {
             let mut names = Vec::new();
             if !wants_names {

@@ -6,6 +6,7 @@ use storage::level::{SEARCH_PAGES, VOLATILE_VICTIMS};
 use storage::proto::command::EvictedKey;
 
 use super::Txn;
+use crate::dataset::changes::ChangeOp;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::PhysicalDb;
 use crate::dataset::object::is_expired;
@@ -51,6 +52,7 @@ impl Txn<'_> {
             if !goes(entry.expire_at_ms(), now_ms) {
                 return Ok(false);
             }
+            self.capture_expiry(db, at, key)?;
             self.erase(db, at, key);
         } else {
             if database.is_complete(at.slot) {
@@ -63,6 +65,7 @@ impl Txn<'_> {
             let Some(stored) = stored else {
                 return Ok(false);
             };
+            self.capture_expiry(db, at, key)?;
             self.erase_cold(db, at, key, &stored)?;
         }
         self.note_expired(db, key);
@@ -75,8 +78,18 @@ impl Txn<'_> {
         if victim.needs_expiry && self.level() >= VOLATILE_VICTIMS && !self.has_expiry(key)? {
             return Ok(false);
         }
-        let keys_before = self.dataset.database(db).counts.total();
+        // The rule may be newer than the leader's choice.
+        if self.dataset.changes.is_stream(self.db, key) {
+            return Ok(false);
+        }
+        let (at, keys_before) = (self.position(key), self.dataset.database(db).counts.total());
+        let record = self.prepare_removal(ChangeOp::Evicted, db, at, key)?;
+        self.captured.is_evicting = true;
         let evicted = self.remove(key)?;
+        self.captured.is_evicting = false;
+        if let Some(record) = record.filter(|_| evicted) {
+            self.capture_removal(record);
+        }
         // An expired key makes room too.
         if self.dataset.database(db).counts.total() < keys_before {
             self.dataset.disk.note_eviction(victim);
@@ -186,6 +199,7 @@ impl Txn<'_> {
         let index = self.index;
         self.save_catalog();
         self.abort_move_for_flush();
+        self.capture_reset(logical);
         self.dataset.watches.note_flush(index, logical);
         self.dataset.observers.note_touch_of_all();
         self.dataset
@@ -214,6 +228,10 @@ impl Txn<'_> {
     pub fn swap_db(&mut self, a: DbIndex, b: DbIndex) -> Result<()> {
         self.save_catalog();
         self.dataset.note_swap(self.index, a, b)?;
+        if a != b {
+            self.capture_reset(a);
+            self.capture_reset(b);
+        }
         self.dataset.observers.note_touch_of_all();
         self.dataset.observers.note_changed(|| Changed::All);
         // In a sharded cluster the definitions of indexes are the catalog's, so they stay with the logical database.

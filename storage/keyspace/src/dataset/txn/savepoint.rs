@@ -21,6 +21,7 @@ use storage::{Error, Result};
 
 use self::catalog::SavedCatalog;
 use super::Txn;
+use super::capture::CaptureMark;
 use super::transfer::{Outline, TransferDestination};
 use crate::dataset::checkpoint::copies::PendingCopies;
 use crate::dataset::checkpoint::write_set::{Former, LastWrite, UndoLog};
@@ -34,6 +35,7 @@ pub(super) struct Savepoint {
     /// The databases that were selected or flushed since.
     databases: SmallVec<SavedDatabase, 1>,
     catalog: Option<Box<SavedCatalog>>,
+    captured: CaptureMark,
     changes: u64,
     expired_keys: u64,
 }
@@ -53,6 +55,7 @@ impl Txn<'_> {
         self.savepoint = Some(Savepoint {
             databases: SmallVec::new(),
             catalog: None,
+            captured: self.captured.mark(),
             changes: self.dataset.counters.changes,
             expired_keys: self.dataset.counters.expired_keys,
         });
@@ -143,7 +146,8 @@ impl Txn<'_> {
         }
         self.dataset.watches.drop_deferred();
         // The expired keys that were removed are back.
-        self.take_removals();
+        self.take_side_effects();
+        self.captured.roll_back(savepoint.captured);
         self.dataset.counters.changes = savepoint.changes;
         self.dataset.counters.expired_keys = savepoint.expired_keys;
         Ok(())

@@ -50,6 +50,17 @@ impl Txn<'_> {
                 }
                 counts
             }
+            Some(Action::AddChangeRule(rule)) => self.add_change_rule(rule)?,
+            Some(Action::DeleteChangeRule(rule)) => self.delete_change_rule(rule),
+            Some(Action::RestartChanges(_)) => {
+                self.restart_changes()?;
+                self.dataset.changes.has_rules()
+            }
+            Some(Action::TakeChanges(take)) => {
+                self.dataset.changes.drop_delivered(take);
+                true
+            }
+            Some(Action::DeliverChanges(batch)) => self.deliver(batch)?,
             Some(Action::TurnOn(_)) if self.dataset.primary.is_some() => false,
             // A handover is under way, and nothing would lift its fences afterwards.
             Some(Action::Follow(_))
@@ -67,6 +78,9 @@ impl Txn<'_> {
         }
         if before.open().is_some() && self.dataset.shard.open().is_none() {
             self.end_move(&before);
+        }
+        if before.is_sharded() && !self.dataset.shard.is_sharded() {
+            self.deliver_own()?;
         }
         Ok(counts)
     }
@@ -100,7 +114,8 @@ impl Txn<'_> {
         self.level() >= SHARDED_MEMORY_ONLY
     }
 
-    /// Applies one chunk of a move. After the last chunk the target holds the slots. Returns false unless it has as many keys as the source.
+    /// Applies one chunk of a move. After the last chunk the target holds the slots. Returns false unless it has as many keys as the source,
+    /// and its rules for change streams.
     fn take_chunk(&mut self, chunk: &MoveChunk) -> Result<bool> {
         let shard = Arc::clone(&self.dataset.shard);
         let (Some(plan), Some(open)) = (
@@ -128,7 +143,16 @@ impl Txn<'_> {
         let Some(keys) = chunk.total_keys else {
             return Ok(true);
         };
-        let is_complete = is_next && keys == self.dataset.count_keys_in(&plan.slots);
+        let (handover, known) = (
+            chunk.streams.as_deref(),
+            self.dataset.catalog.settings().version,
+        );
+        let is_complete = is_next
+            && keys == self.dataset.count_keys_in(&plan.slots)
+            && handover.is_none_or(|it| it.newest_rule <= known);
+        if let Some(handover) = handover.filter(|_| is_complete) {
+            (self.dataset.changes).take_over(&Slots::of(&plan.slots), handover);
+        }
         if is_complete || must_hold {
             self.shard().hold(plan.id);
             self.shard().set_lacks_keys(!is_complete);
@@ -181,6 +205,7 @@ impl Txn<'_> {
             if dataset.capacity.process_limit_bytes() == 0 {
                 dataset.residency.promotions.extend(arrived);
             }
+            self.follow_source(before, plan.source);
         }
     }
 }

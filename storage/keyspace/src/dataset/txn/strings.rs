@@ -51,6 +51,7 @@ impl Txn<'_> {
         let at = self.position(key);
         let (db, index) = (self.physical, self.index);
         let (now_ms, expiry_ms) = (self.now_ms, self.expiry_ms);
+        self.capture_expiry(db, at, key)?;
         let record_key = self.record_key(db, at, key);
         let database = self.dataset.database_mut(db);
         let flat = |expire_at_ms| Flat {

@@ -190,7 +190,7 @@ impl Txn<'_> {
         Ok(Some(Residence::Memory))
     }
 
-    fn in_database<R>(&mut self, db: DbIndex, run: impl FnOnce(&mut Self) -> R) -> R {
+    pub(super) fn in_database<R>(&mut self, db: DbIndex, run: impl FnOnce(&mut Self) -> R) -> R {
         let before = self.db;
         self.select(db);
         let result = run(self);

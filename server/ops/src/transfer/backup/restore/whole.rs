@@ -77,7 +77,7 @@ pub(in crate::transfer::backup) fn rebuild(
     }
     let mut keys = 0;
     for (_, data) in &regions {
-        leave_cluster(data, &goal, share.as_ref());
+        leave_cluster(data, &goal, share.as_ref())?;
         data.checkpoint()?;
         keys += data.read().stats().keys.iter().sum::<u64>();
     }
@@ -143,7 +143,7 @@ fn take_committed_slots(data: &Offline, all: &[(RegionId, Offline)]) -> anyhow::
 
 /// A restored cluster that went on with REPLICAOF would replace what was restored. It has other members, and no paused clients. It
 /// may be a copy for a test, so it makes backups only where its own operator says.
-fn leave_cluster(data: &Offline, goal: &Goal, share: Option<&RestoreShare>) {
+fn leave_cluster(data: &Offline, goal: &Goal, share: Option<&RestoreShare>) -> storage::Result<()> {
     let (index, mut dataset) = (data.index().next(), data.machine.change());
     let mut txn = dataset.begin(index, FIRST_TERM, 0, 0);
     txn.clear_staging();
@@ -178,6 +178,7 @@ fn leave_cluster(data: &Offline, goal: &Goal, share: Option<&RestoreShare>) {
             txn.note_reply(&index.to_le_bytes());
         }
     }
+    txn.restart_changes()
 }
 
 /// Checks that each of these Regions has the slots that the Root names, except those of its move. Leaders end that move later.
