@@ -379,16 +379,19 @@ fn an_undone_script_leaves_no_record() {
     region.run("SET {x}old 1 PX 1");
     region.news();
     region.advance_to(NOW_MS + 9);
-    // The last command exceeds `command-max-memory`.
+    // The last command reaches one of TinyKV's own limits.
     let commands = [
-        "SET {x}a 1",
         "DEL {x}old",
         "FLUSHDB",
-        "SETRANGE {x}b 9000000 x",
+        "SADD {x}b 1",
+        "SRANDMEMBER {x}b -999999999",
     ]
     .map(line);
     let reply = region.submit(request(&[script(&commands)]));
-    assert!(format!("{reply:?}").contains("no effect"), "{reply:?}");
+    assert!(
+        format!("{reply:?}").contains("would be longer"),
+        "{reply:?}"
+    );
     region.run("SET {x}a 2");
     assert_eq!(region.news(), ["set key {x}a type string value 2"]);
 }
@@ -405,12 +408,34 @@ fn reset_stands_for_changes_without_records() {
 
     let (keys, value) = (0..100, "v".repeat(16_000));
     keys.clone()
-        .for_each(|nth| drop(region.run(&format!("SET {nth} {value}"))));
+        .for_each(|nth| drop(region.run(&format!("HSET {nth} f {value}"))));
     region.news();
     region.submit(transaction(&Vec::from_iter(
-        keys.map(|nth| line(&format!("EXPIRE {nth} 9"))),
+        keys.map(|nth| line(&format!("HSET {nth} g 1"))),
     )));
     assert_eq!(region.news(), ["reset"], "they exceed command-max-memory");
+}
+
+#[test]
+fn ids_increase_although_the_stream_is_replaced_within_a_millisecond() {
+    let mut region = Watched::new(rule());
+    region.run(&format!("COPY {STREAM} saved DB 1"));
+    for replacement in [
+        "FLUSHDB",
+        "SWAPDB 0 2",
+        &format!("SWAPDB 0 1|RENAME saved {STREAM}"),
+    ] {
+        region.run("INCR a|INCR a");
+        region.news();
+        region.run(replacement);
+        let reply = region.run(&format!("XRANGE {STREAM} ({} +", region.last_id));
+        let (id, words) = entries(&reply).pop().expect(replacement);
+        assert!(
+            entries(&reply).iter().any(|(_, it)| it[1] == b"reset"),
+            "{words:?}"
+        );
+        region.last_id = id;
+    }
 }
 
 #[test]

@@ -70,6 +70,11 @@ pub struct StreamState {
     /// records that were trimmed before the slowest group got them
     #[prost(uint64, tag = "4")]
     pub trimmed_unread: u64,
+    /// the id of the last record. It outlasts the stream, so no id is used twice
+    #[prost(uint64, tag = "5")]
+    pub last_ms: u64,
+    #[prost(uint64, tag = "6")]
+    pub last_seq: u64,
 }
 /// A system record. Both maps are by rule.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -19,6 +19,7 @@ use storage::proto::changes::{ChangeRule, OutboxPage};
 use storage::proto::command::Request;
 use storage::proto::shard::ShardCommandResult;
 use storage::proto::shard::shard_command::Action;
+use storage::shard::slot_of;
 
 use super::client::push_script;
 use super::clients::request_of;
@@ -31,9 +32,9 @@ const COUNTERS: u64 = 8;
 /// The first stream has the slot of a counter, whose records need no outbox. The consumer reads that one.
 const STREAMS: [&str; 2] = ["changes:{c:0}", "changes"];
 
-/// Increments `KEYS[1]`, and leaves its slot. A sharded cluster undoes the first run.
+/// Increments `ARGV[1]`, and leaves its slot. A sharded cluster undoes the first run.
 pub(super) const STRAYING_SCRIPT: &str =
-    "redis.call('incr', KEYS[1]) return redis.call('get', 'elsewhere')";
+    "redis.call('incr', ARGV[1]) return redis.call('get', 'elsewhere')";
 
 /// A consumer that follows the manual's recipe.
 #[derive(Default)]
@@ -87,6 +88,16 @@ impl World {
             })));
         }
         self.scene.consumer.borrow_mut().is_on = true;
+    }
+
+    /// Gives the last stream's slot to `region`, and lets a record of a key in another slot arrive there.
+    pub fn relay_record_to(&self, region: u64) {
+        let slot = slot_of(STREAMS[1].as_bytes()).get().into();
+        self.pin(slot..=slot, region);
+        self.come_to_rest();
+        let request = request_of(COUNTERS_DB, &[format!("INCR {}", counter(0))]);
+        self.complete(async move |store| store.ask(request, 1).await);
+        self.run_ms(100);
     }
 
     /// Checks the streams and the consumer of a cluster at rest.
@@ -184,8 +195,14 @@ impl Store {
                 request.transaction = Some(Box::default());
             }
             1 => {
-                let mut commands = BytesMut::new();
-                push_script(&mut commands, STRAYING_SCRIPT, 1, &[one.as_bytes()]);
+                // With a hash tag, the script is first tried in its own Region.
+                let (mut commands, tagged) = (BytesMut::new(), format!("{{{one}}}"));
+                push_script(
+                    &mut commands,
+                    STRAYING_SCRIPT,
+                    1,
+                    &[tagged.as_bytes(), one.as_bytes()],
+                );
                 request.commands = commands.freeze();
             }
             _ => {}

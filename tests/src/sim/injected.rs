@@ -138,7 +138,7 @@ fn break_request(request: &mut Request, machine: &Machine, sabotage: Sabotage) -
             let args = framing::iter(&request.commands).next()?.ok()?;
             let is_undone = args.get(1) == Some(&STRAYING_SCRIPT.as_bytes())
                 && machine.dataset().read().accepts(request);
-            return is_undone.then(|| command(machine, request.db, &[b"INCRBY", args[3], b"0"]));
+            return is_undone.then(|| command(machine, request.db, &[b"INCRBY", args[4], b"0"]));
         }
         (Sabotage::KeepWatchesAtReset, _) if has_reset => {
             request.transaction.as_mut()?.watched.clear()

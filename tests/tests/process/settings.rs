@@ -251,6 +251,7 @@ fn config_rewrite_saves_the_settings_of_the_cluster_and_older_overrides() {
     let settings = ClusterSettings {
         version: 3,
         values: values.into(),
+        ..ClusterSettings::default()
     };
     config.adopt(&settings).expect("adopted");
     assert_eq!(config.conflicts().len(), 1);

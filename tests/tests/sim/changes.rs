@@ -4,7 +4,8 @@
 
 use std::ops::Range;
 
-use tests::sim::{Options, Sabotage, Summary, Topology, swarm};
+use storage::proto::shard::shard_command::Action;
+use tests::sim::{Options, Sabotage, Summary, Topology, World, swarm};
 
 use super::sabotage::assert_noticed_in;
 use super::sharding::half_unsynced;
@@ -49,28 +50,42 @@ fn a_consumer_converges_after_regions_have_lost_their_keys() {
     }
 }
 
-fn assert_swarm_notices(options: fn(u64) -> Options, sabotage: Sabotage) {
+fn assert_swarm_notices(sabotage: Sabotage) {
     assert_noticed_in(0..20, NOT_THE_HISTORY, |seed| {
-        run(Topology::Sharded, options(seed).with(sabotage));
+        run(Topology::Sharded, Options::new(seed).with(sabotage));
     });
 }
 
 #[test]
 fn a_stream_without_watermarks_is_noticed() {
-    assert_swarm_notices(Options::new, Sabotage::IgnoreWatermarks);
+    assert_swarm_notices(Sabotage::IgnoreWatermarks);
 }
 
 #[test]
 fn records_that_overtake_a_move_are_noticed() {
-    assert_swarm_notices(Options::new, Sabotage::RelayOutOfTurn);
+    assert_swarm_notices(Sabotage::RelayOutOfTurn);
 }
 
 #[test]
 fn a_relay_of_unsynced_entries_is_noticed() {
-    assert_swarm_notices(Options::unsynced, Sabotage::LeaveRelaysUnsynced);
+    let scenario = |seed, sabotage| {
+        let world = World::with_keys(Options::unsynced(seed).with(sabotage));
+        world.capture_changes();
+        assert!(world.order(Action::TurnOn(1)));
+        world.pin(0..=16_383, 1);
+        world.come_to_rest();
+        world.relay_record_to(2);
+        world.checkpoint_region(2);
+        world.black_out();
+        world.finish();
+    };
+    (0..4).for_each(|seed| scenario(seed, Sabotage::None));
+    assert_noticed_in(0..20, NOT_THE_HISTORY, |seed| {
+        scenario(seed, Sabotage::LeaveRelaysUnsynced)
+    });
 }
 
 #[test]
 fn a_record_of_an_undone_script_is_noticed() {
-    assert_swarm_notices(Options::new, Sabotage::KeepUndoneRecords);
+    assert_swarm_notices(Sabotage::KeepUndoneRecords);
 }

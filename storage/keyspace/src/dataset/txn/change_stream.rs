@@ -37,9 +37,9 @@ impl Txn<'_> {
         self.focus_on_stream(key, Selection::Add(End::Tail));
         // A client may have put another type there, or used up the ids.
         let found = self.peek(key)?;
-        let is_usable = found.map(|it| it.stream().is_some_and(|it| it.last_id().ms < u64::MAX));
+        let last_id = found.map(|it| it.stream().map_or(StreamId::MAX, |it| it.last_id()));
         let state = self.stream_state(rule);
-        if is_usable == Some(false) {
+        if last_id.is_some_and(|it| it.ms == u64::MAX) {
             while !records.is_empty() {
                 split_record(&mut records)?;
                 state.dropped += 1;
@@ -47,19 +47,40 @@ impl Txn<'_> {
             state.owes_reset = true;
             return Ok(());
         }
-        let is_new = is_usable.is_none();
-        let needs_reset = std::mem::take(&mut state.owes_reset) || is_new;
+        let (ms, seq) = (state.last_ms, state.last_seq);
+        let last_record = StreamId { ms, seq };
+        // The stream was deleted, or an older one has replaced it.
+        let is_replaced = last_id.is_none_or(|it| it < last_record);
+        let needs_reset = std::mem::take(&mut state.owes_reset) || is_replaced;
         let mut commands = self.side_effects.as_ref().map(|_| Vec::new());
-        let len = self.edit_stream(key, |stream, edit| {
-            if is_new {
+        let (len, last_id) = self.edit_stream(key, |stream, edit| {
+            if last_id.is_none() {
                 stream.inherit_window(edit.limits());
             }
-            if needs_reset && !records.starts_with(RESET) {
-                add_all(key, RESET, stream, edit, &mut commands)?;
+            if needs_reset {
+                // A consumer that waits behind the last record must get this one, even in the same millisecond.
+                let id = last_record
+                    .next()
+                    .filter(|it| is_replaced && it.ms >= edit.now_ms());
+                let id = id.map_or(IdRequest::Auto, IdRequest::Exact);
+                add(key, id, &mut { RESET }, stream, edit, &mut commands)?;
+                records = records.strip_prefix(RESET).unwrap_or(records);
             }
-            add_all(key, records, stream, edit, &mut commands)?;
-            Result::<_>::Ok(stream.as_ref().len() as u64)
+            while !records.is_empty() {
+                add(
+                    key,
+                    IdRequest::Auto,
+                    &mut records,
+                    stream,
+                    edit,
+                    &mut commands,
+                )?;
+            }
+            let stream = stream.as_ref();
+            Result::<_>::Ok((stream.len() as u64, stream.last_id()))
         })??;
+        let state = self.stream_state(rule);
+        (state.last_ms, state.last_seq) = (last_id.ms, last_id.seq);
         self.notify("xadd", key);
         self.note_reply(records);
         for command in commands.into_iter().flatten() {
@@ -101,23 +122,23 @@ impl Txn<'_> {
     }
 }
 
-fn add_all(
+/// Appends the first of `records`, and removes it from them.
+fn add(
     key: &[u8],
-    mut records: &[u8],
+    id: IdRequest,
+    records: &mut &[u8],
     stream: &mut Stream,
     edit: &mut Edit<'_>,
     commands: &mut Commands,
 ) -> Result<()> {
-    while !records.is_empty() {
-        let previous = text_of(stream.as_ref().last_id());
-        let mut fields: Fields<'_> = split_record(&mut records)?;
-        fields.insert(1, [b"prev", &previous]);
-        let id = stream.add(IdRequest::Auto, &fields, edit);
-        if let Some((commands, id)) = commands.as_mut().zip(id) {
-            let head = [b"XADD", key, &text_of(id)].map(<[u8]>::to_vec);
-            let rest = fields.as_flattened().iter().map(|it| it.to_vec());
-            commands.push(head.into_iter().chain(rest).collect());
-        }
+    let previous = text_of(stream.as_ref().last_id());
+    let mut fields: Fields<'_> = split_record(records)?;
+    fields.insert(1, [b"prev", &previous]);
+    let id = stream.add(id, &fields, edit);
+    if let Some((commands, id)) = commands.as_mut().zip(id) {
+        let head = [b"XADD", key, &text_of(id)].map(<[u8]>::to_vec);
+        let rest = fields.as_flattened().iter().map(|it| it.to_vec());
+        commands.push(head.into_iter().chain(rest).collect());
     }
     Ok(())
 }
