@@ -439,6 +439,21 @@ fn ids_increase_although_the_stream_is_replaced_within_a_millisecond() {
 }
 
 #[test]
+fn a_rule_that_is_added_again_restores_and_trims_its_stream() {
+    let mut region = Watched::new(rule());
+    region.run(&format!("DEL {STREAM}"));
+    assert!(region.order(Action::AddChangeRule(rule())).took_effect);
+    assert_eq!(region.all(), ["reset"]);
+    region.run(&["INCR n"; 900].join("|"));
+    let shorter = ChangeRule {
+        max_len: 10,
+        ..rule()
+    };
+    assert!(region.order(Action::AddChangeRule(shorter)).took_effect);
+    assert!(region.figures().length <= 110, "{:?}", region.figures());
+}
+
+#[test]
 fn an_unusable_stream_fails_no_write() {
     let mut region = Watched::new(rule());
     region.run(&format!("RENAME {STREAM} aside"));

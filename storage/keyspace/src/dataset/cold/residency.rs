@@ -94,7 +94,10 @@ impl Dataset {
             let Some((sample, entries)) = self.residency.next_sample(&self.databases) else {
                 break;
             };
-            let gone = self.drop_half(&sample, budget - dropped);
+            let gone = match self.drop_half(&sample, budget - dropped) {
+                0 => self.drop_dominant(&sample),
+                gone => gone,
+            };
             dropped += gone;
             selection = selection.saturating_sub(entries);
             if gone == 0 && entries < SAMPLE_ENTRIES {
@@ -153,6 +156,17 @@ impl Dataset {
             });
         }
         dropped
+    }
+
+    /// Drops the collections of some slots that take over half of the memory. One that is in use never belongs to the less used half, as
+    /// long as unsaved keys keep arriving, and would outgrow the limit.
+    fn drop_dominant(&mut self, sample: &[(PhysicalDb, u16)]) -> usize {
+        let most_bytes = self.drop_above_bytes() / 2;
+        let is_dominant = |_, entry: &Entry| entry.allocated_bytes() as u64 > most_bytes;
+        let dropped = sample
+            .iter()
+            .map(|&(db, slot)| self.drop_from(db, slot, is_dominant));
+        dropped.sum()
     }
 
     /// Drops the objects of a slot for which `goes` is true and that are saved on disk. A large collection is dropped even with unsaved

@@ -52,6 +52,8 @@ impl Txn<'_> {
         // The stream was deleted, or an older one has replaced it.
         let is_replaced = last_id.is_none_or(|it| it < last_record);
         let needs_reset = std::mem::take(&mut state.owes_reset) || is_replaced;
+        let has_records = !records.is_empty();
+        self.note_reply(records);
         let mut commands = self.side_effects.as_ref().map(|_| Vec::new());
         let (len, last_id) = self.edit_stream(key, |stream, edit| {
             if last_id.is_none() {
@@ -81,8 +83,9 @@ impl Txn<'_> {
         })??;
         let state = self.stream_state(rule);
         (state.last_ms, state.last_seq) = (last_id.ms, last_id.seq);
-        self.notify("xadd", key);
-        self.note_reply(records);
+        if needs_reset || has_records {
+            self.notify("xadd", key);
+        }
         for command in commands.into_iter().flatten() {
             self.note_side_effect(rule.db, || command);
         }

@@ -37,9 +37,10 @@ impl Txn<'_> {
         if self.level() < CHANGE_STREAMS || RuleConflict::of(new, rules).is_some() {
             return Ok(false);
         }
-        let id = settings.version + 1;
-        match rules.iter_mut().find(|it| it.has_stream_of(new)) {
-            Some(known) if known.max_len == new.max_len => return Ok(true),
+        let known = rules.iter_mut().find(|it| it.has_stream_of(new));
+        let id = known.as_ref().map_or(settings.version + 1, |it| it.id);
+        let is_change = known.as_ref().is_none_or(|it| it.max_len != new.max_len);
+        match known {
             Some(known) => known.max_len = new.max_len,
             // The copies do not keep the entry's buffer alive.
             None => rules.push(ChangeRule {
@@ -49,7 +50,9 @@ impl Txn<'_> {
                 ..*new
             }),
         }
-        self.replace_settings(settings);
+        if is_change {
+            self.replace_settings(settings);
+        }
         // With sharding, the rule is in force only when all Regions have it.
         if !self.dataset.shard.is_sharded() {
             self.deliver(&first_batch(id))?;
@@ -94,6 +97,10 @@ impl Txn<'_> {
         let arrived = batch.chunks.partition_point(|it| it.id <= watermark);
         let (old, new) = batch.chunks.split_at(arrived);
         let Some(last) = new.last().and_then(|it| it.id) else {
+            // A rule that is added again creates its stream if that is missing, and trims it.
+            if batch.source == NO_REGION {
+                self.append_records(rule, &[])?;
+            }
             return Ok(true);
         };
         watermarks.insert(batch.source, last);
