@@ -118,28 +118,14 @@ texts! {
     CONDITION_NEEDS_STRING = "ERR Key should be of string type if conditions are specified";
     /// DELEX with an unknown condition.
     INVALID_CONDITION = "ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE";
-    /// A command on fields without `FIELDS` in its place.
-    FIELDS_MISSING = "ERR Mandatory argument FIELDS is missing or not at the right position";
-    /// The number of fields differs from `numfields`.
-    FIELDS_MISMATCH = "ERR The `numfields` parameter must match the number of arguments";
-    /// HEXPIRE or a related command with a `numfields` that is not positive.
-    NUMFIELDS = "ERR Parameter `numFields` should be greater than 0";
-    /// Other commands on fields with a `numfields` that is not positive.
-    NUMBER_OF_FIELDS = "ERR Number of fields must be a positive integer";
-    /// HGETEX or HSETEX with a `numfields` that is not positive.
-    INVALID_FIELD_COUNT = "ERR invalid number of fields";
-    /// Options, and no `FIELDS` among them.
-    NO_FIELDS = "ERR missing FIELDS argument";
-    /// A second `FIELDS` among options.
-    FIELDS_TWICE = "ERR FIELDS keyword specified multiple times";
-    /// HEXPIRE or a related command with no field after `FIELDS`.
-    EMPTY_FIELDS = "ERR FIELDS requires at least numfields and one field argument";
     /// Fewer fields than were announced, where options may follow.
     TOO_FEW_FIELDS = "ERR wrong number of arguments";
     /// HEXPIRE or a related command with conditions that exclude each other.
     MULTIPLE_CONDITIONS = "ERR Multiple condition flags specified";
     /// HGETEX or HSETEX that ends with EX or a similar option, without a time.
     NO_EXPIRE_TIME = "ERR missing expire time";
+    /// A write of members that must both exist and not exist.
+    NX_AND_XX = "ERR XX and NX options at the same time are not compatible";
     /// A count that is negative, or not an integer.
     NOT_POSITIVE = "ERR value is out of range, must be positive";
     /// A number of keys that is not positive.

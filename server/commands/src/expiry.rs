@@ -59,6 +59,9 @@ impl Unit {
     }
 }
 
+/// No expiry of a hash's field or a set's member may lie beyond this, in milliseconds of Unix time.
+pub const MAX_ELEMENT_EXPIRY_MS: i64 = (1 << 46) - 1;
+
 /// Converts the value to Unix milliseconds. Refuses a value that is not positive or overflows, with `command` in the error.
 pub(crate) fn absolute_ms(
     value: i64,
@@ -101,6 +104,12 @@ impl Conditions {
             return Ok(());
         };
         Err(CommandError::reply(text))
+    }
+
+    /// Whether more than one is given.
+    pub(crate) fn are_several(self) -> bool {
+        let all = [self.if_none, self.if_any, self.if_later, self.if_earlier];
+        all.into_iter().filter(|it| *it).count() > 1
     }
 
     /// True if the expiry `old` may become `new`. No expiry counts as later than any time.

@@ -112,26 +112,28 @@ pub(super) fn member_of_two<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeed
 
 /// key … FIELDS numfields field [field ...]
 pub(super) fn fields<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    at_key(args, |rest| {
-        Some(Selection::Elements(after_fields(rest)?.collect()))
-    })
+    listed(args, b"FIELDS", 1)
 }
 
 /// key … FIELDS numfields field value [field value ...]
 pub(super) fn fields_with_values<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    at_key(args, |rest| {
-        Some(Selection::Elements(
-            after_fields(rest)?.step_by(2).collect(),
-        ))
-    })
+    listed(args, b"FIELDS", 2)
 }
 
-/// The arguments after `FIELDS numfields`.
-fn after_fields<'a>(rest: &[&'a [u8]]) -> Option<impl Iterator<Item = &'a [u8]>> {
-    let at = rest
-        .iter()
-        .position(|arg| arg.eq_ignore_ascii_case(b"FIELDS"))?;
-    Some(rest.get(at + 2..)?.iter().copied())
+/// key … MEMBERS nummembers member [member ...]
+pub(super) fn listed_members<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
+    listed(args, b"MEMBERS", 1)
+}
+
+/// The arguments after `keyword` and its number, of which each element has `step`.
+fn listed<'a>(args: &[&'a [u8]], keyword: &[u8], step: usize) -> Option<KeyNeeds<'a>> {
+    at_key(args, |rest| {
+        let at = rest
+            .iter()
+            .position(|arg| arg.eq_ignore_ascii_case(keyword))?;
+        let names = rest.get(at + 2..)?.iter().step_by(step);
+        Some(Selection::Elements(names.copied().collect()))
+    })
 }
 
 /// key start stop

@@ -125,6 +125,8 @@ pub struct Traits {
     pub steps: Option<StepsFn>,
     /// It records the delivery time of stream entries, so its speculative execution needs a time.
     pub delivers: bool,
+    /// Below this level it had no optional arguments, and so a fixed arity.
+    pub options_since: Option<Level>,
     /// The position of an argument that is a DUMP payload.
     pub payload: Option<usize>,
     /// The position of an argument that it stores, unread, as the string at its only key.
@@ -179,6 +181,7 @@ impl Traits {
         cost: Cost::Fixed(0),
         steps: None,
         delivers: false,
+        options_since: None,
         payload: None,
         whole_value: None,
         unix_time: None,
@@ -410,6 +413,12 @@ impl<H: Copy> Command<H> {
         self
     }
 
+    /// See [`Traits::options_since`].
+    pub const fn options_since(mut self, level: Level) -> Self {
+        self.traits.options_since = Some(level);
+        self
+    }
+
     /// See [`Traits::payload`].
     pub const fn payload(mut self, position: usize) -> Self {
         self.traits.payload = Some(position);
@@ -475,11 +484,11 @@ impl DataCommand {
         by_group && !self.traits.ignores_values
     }
 
-    /// Whether `need` is always small enough to read from disk under the lock. A need on a hash is not: if many fields have expired, the
-    /// whole hash is read.
+    /// Whether `need` is always small enough to read from disk under the lock. A need on a hash or set is not: if many elements have expired,
+    /// all are read.
     pub fn is_small(&self, need: &KeyNeed<'_>) -> bool {
-        let may_be_hash = matches!(self.spec.group, Group::Hash | Group::Generic);
-        need.selection.is_small() && !may_be_hash
+        let may_expire = matches!(self.spec.group, Group::Hash | Group::Set | Group::Generic);
+        need.selection.is_small() && !may_expire
     }
 
     /// The position among the arguments of the key that it overwrites, whatever that holds.
@@ -514,7 +523,14 @@ impl DataCommand {
         if let Some(payload) = self.traits.payload.and_then(|at| args.get(at)) {
             return self.spec.level.max(keyspace::rdb::level_of(payload));
         }
-        self.spec.level
+        self.level_of_arity(args.len()).max(self.spec.level)
+    }
+
+    /// The level from which it takes this number of arguments, the name included.
+    #[inline]
+    pub fn level_of_arity(&self, argc: usize) -> Level {
+        let has_options = argc > self.spec.arity.unsigned_abs() as usize;
+        (self.traits.options_since.filter(|_| has_options)).unwrap_or_default()
     }
 
     /// Whether this request may take long: see [`Time`].

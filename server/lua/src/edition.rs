@@ -14,18 +14,20 @@ pub enum Edition {
     Second,
     /// Reports version 8.8.0. Has `cjson.decode_array_with_array_mt`, and encodes a table with that metatable as an array.
     Third,
+    /// As in Redis 8.12, a function replaces an earlier one of its library that has the same name, ignoring case.
+    Fourth,
 }
 
 impl Edition {
     /// All editions, the oldest first.
-    pub const ALL: [Self; 3] = [Self::First, Self::Second, Self::Third];
+    pub const ALL: [Self; 4] = [Self::First, Self::Second, Self::Third, Self::Fourth];
 
     /// `redis.REDIS_VERSION` and `redis.REDIS_VERSION_NUM`.
     pub const fn redis_version(self) -> (&'static str, i32) {
         match self {
             Self::First => ("7.2.4", 0x0007_0204),
             Self::Second => ("7.4.0", 0x0007_0400),
-            Self::Third => ("8.8.0", 0x0008_0800),
+            Self::Third | Self::Fourth => ("8.8.0", 0x0008_0800),
         }
     }
 
@@ -33,7 +35,7 @@ impl Edition {
     pub const fn fuel_per_second(self) -> u64 {
         match self {
             Self::First => 200_000_000,
-            Self::Second | Self::Third => 100_000_000,
+            Self::Second | Self::Third | Self::Fourth => 100_000_000,
         }
     }
 }

@@ -409,15 +409,25 @@ fn register(lua: Stack, name: &[u8], description: Option<&[u8]>, flags: Flags) {
             b"Library names can only contain letters, numbers, or underscores(_) and must be at least one character long",
         ),
     };
+    let replaces = lua.edition() >= Edition::Fourth;
     let registered = lua.call().registered.get_or_insert_default();
-    if registered.iter().any(|known| known.name == name) {
+    if !replaces && registered.iter().any(|known| known.name == name) {
         errors::fail(lua, b"Function already exists in the library");
     }
+    let replaced =
+        (registered.iter()).position(|it| replaces && it.name.eq_ignore_ascii_case(name));
     lua.push_copy(CALLBACK);
-    lua.raw_set_index(REGISTRY, FIRST_SLOT + registered.len() as c_int);
-    registered.push(Function {
+    lua.raw_set_index(
+        REGISTRY,
+        FIRST_SLOT + replaced.unwrap_or(registered.len()) as c_int,
+    );
+    let function = Function {
         name: name.to_owned(),
         description: description.map(<[u8]>::to_vec),
         flags,
-    });
+    };
+    match replaced {
+        Some(at) => registered[at] = function,
+        None => registered.push(function),
+    }
 }

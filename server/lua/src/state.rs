@@ -51,7 +51,7 @@ impl Lua {
 
     /// A new state of the newest edition.
     pub fn new() -> Self {
-        Self::of(Edition::Third)
+        Self::of(Edition::Fourth)
     }
 
     /// A new state. It runs only code that a state of the same edition has compiled.

@@ -117,10 +117,6 @@ const REFUSED: &[(&str, &str)] = &[
         "Library names can only contain letters, numbers, or underscores(_) and must be at least one character long",
     ),
     (
-        "redis.register_function('f', redis.log) redis.register_function('f', redis.log)",
-        "Function already exists in the library",
-    ),
-    (
         "redis.register_function()",
         "wrong number of arguments to redis.register_function",
     ),

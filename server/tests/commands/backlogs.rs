@@ -53,6 +53,10 @@ const SETS: &str = "40* ZADD z ?/#/0/-0/inf ^|SADD e ^ +|SADD few ^ ^|ZADD some 
     ZCOUNT z -inf/#/0 inf/#|ZRANGE z #/-# #/-# WITHSCORES|ZPOPMIN/ZPOPMAX z ?|ZRANGEBYSCORE z ? # LIMIT ? ?|ZREMRANGEBYRANK z 60 62|\
     SINTER/SDIFF few/none e _/other|SINTERCARD/SDIFFCARD 2 few e|SINTERSTORE/SDIFFSTORE other few e|ZINTER/ZDIFF 3 some/few z e WITHSCORES|\
     ZINTERSTORE/ZDIFFSTORE out 2 some/few z|ZINTERCARD 2 z e|!DEL few some|!SINTERSTORE e e few|!ZINTERSTORE z 2 z some";
+const MOVES: &str = "40* ZADD z/z/some ?/#/0/inf ^|ZMOVE z/some some/z MIN/MAX COUNT ?|ZMOVE z/some some/z BYSCORE ?/# #/inf COUNT ?/40|\
+    ZMOVEMEMBER z/some some/z _/NX/XX MEMBERS 3 ^ ^ ^|ZRANGE z/some #/-# #/-# WITHSCORES|ZCARD z/some|!ZMOVE some z BYSCORE 0 inf";
+const EXPIRING_MEMBERS: &str = "SADD e/e/few ^ +|SPEXPIRE e/few ?/#/9999 _/NX/GT MEMBERS 3 ^ ^ ^|SADDEX e _/MNX/MXX PX #/9999 MEMBERS 2 ^ ^|\
+    SPTTL/SPERSIST e MEMBERS 3 ^ ^ ^|SMISMEMBER e ^ ^ ^|SREM e ^ ^|SMOVE e/few few/e ^|SCARD e|SINTERCARD 2 few e|!SPOP few";
 
 const STRINGS: &str = "SET a/b/c LONG/LONG/?|MSET a LONG/? b LONG/?|APPEND a/b/c LONG/?|GET/GETDEL/DEL/STRLEN a/b/c|SETRANGE a/b # ?|\
     PEXPIRE a/b/c ?/9999999|RENAME a/b/c a/b/c|COPY a/b b/c REPLACE|RPUSH a/b $ +|BITOP OR a b c|SCAN 0 COUNT 100";
@@ -336,6 +340,16 @@ fn trims_of_parts_remove_stale_references() {
 #[test]
 fn parts_of_sets_behave_like_the_whole() {
     compare(SETS, "z");
+}
+
+#[test]
+fn moves_between_parts_of_sorted_sets_behave_like_the_whole() {
+    compare(MOVES, "z");
+}
+
+#[test]
+fn parts_of_sets_with_expiring_members_behave_like_the_whole() {
+    compare(EXPIRING_MEMBERS, "e");
 }
 
 #[test]

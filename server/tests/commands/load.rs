@@ -23,12 +23,13 @@ const FAMILIES: [(char, &str); 10] = [
     ),
     (
         'e',
-        "SADD @ & & & & & &|SADD @ ? ? ?|SREM @ & & &|SPOP @|SMOVE @ @ &|SUNIONSTORE @ @ @|SMEMBERS @|SISMEMBER @ &",
+        "SADD @ & & & & & &|SADD @ ? ? ?|SREM @ & & &|SPOP @|SMOVE @ @ &|SUNIONSTORE @ @ @|SMEMBERS @|SISMEMBER @ &|\
+           SPEXPIRE @ ~ MEMBERS 3 & & &|SADDEX @ PX ~ MEMBERS 2 & ?|SPERSIST @ MEMBERS 2 & &|SPTTL @ MEMBERS 3 & & &",
     ),
     (
         'z',
         "ZADD @ ? & ? & ? & ? & ? & ? &|ZADD @ 0 & 0 & -0 & inf &|ZINCRBY @ ? &|ZREM @ & & &|ZPOPMIN @|ZREMRANGEBYRANK @ 1 2|\
-           ZUNIONSTORE @ 2 @ @|ZRANK @ &|ZRANGE @ 2 5|ZCOUNT @ 3 ?",
+           ZUNIONSTORE @ 2 @ @|ZRANK @ &|ZRANGE @ 2 5|ZCOUNT @ 3 ?|ZMOVE @ @ MAX COUNT 2|ZMOVEMEMBER @ @ NX MEMBERS 3 & & &",
     ),
     (
         'l',
@@ -63,7 +64,7 @@ const FAMILIES: [(char, &str); 10] = [
 ];
 
 /// For keys of any type.
-const GENERIC: &str = "RENAME @ @|RENAME @ @|RENAME @ a|COPY @ @ REPLACE|COPY @ @ DB 1 REPLACE|MOVE @ 0|MOVE @ 1|DEL @|PEXPIRE @ ~|\
+const GENERIC: &str = "RENAME @ @|RENAME @ @|RENAME @ a|COPY @ @ REPLACE|COPY @ @ DB 1 REPLACE|MOVE @ 0 REPLACE|MOVE @ 1|DEL @|PEXPIRE @ ~|\
                        PERSIST @|PTTL @|OBJECT ENCODING @";
 
 /// Makes a name longer than an engine key holds.

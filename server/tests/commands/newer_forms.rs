@@ -1,6 +1,6 @@
 //! The commands and options of Redis 8 and Valkey 9 wait for their level.
 
-use storage::level::{Level, PAGED_TYPES, REDIS_8, REDIS_8_10, TRANSACTIONS};
+use storage::level::{Level, PAGED_TYPES, REDIS_8, REDIS_8_10, REDIS_8_12, TRANSACTIONS};
 
 use super::script_work::Replica;
 
@@ -159,5 +159,54 @@ fn commands_of_redis_8_10_wait_for_their_level() {
     }
     for command in ["HIMPORT PREPARE set f", "HIMPORT SET h set v"] {
         assert_eq!(in_script(&replica(PAGED_TYPES), command), UNKNOWN);
+    }
+}
+
+#[test]
+fn commands_of_redis_8_12_wait_for_their_level() {
+    const ARITY: &str = "ERR Wrong number of args calling Redis command from script";
+    for (command, error) in [
+        ("SADDEX set EX 9 MEMBERS 1 a", UNKNOWN),
+        ("SEXPIRE set 9 MEMBERS 1 a", UNKNOWN),
+        ("STTL set MEMBERS 1 a", UNKNOWN),
+        ("ZMOVE z y MIN", UNKNOWN),
+        ("BITRANGEINTARRAY s 0 -1", UNKNOWN),
+        ("MOVE s 1 REPLACE", ARITY),
+        ("CMS.INITBYDIM c 9 2 CELL_SIZE 1", ARITY),
+    ] {
+        let [old, new] = [REDIS_8_10, REDIS_8_12].map(|level| in_script(&replica(level), command));
+        assert_eq!((&*old, &*new), (error, "fine"), "{command}");
+    }
+}
+
+#[test]
+fn corrections_of_redis_8_12_wait_for_their_level() {
+    const TRIM: &str = "for n = 1, 150 do redis.call('XADD', 'x', n, 'f', 'v') end
+        redis.call('XGROUP', 'CREATE', 'x', 'g', 0)
+        redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 'x', '>')
+        for n = 96, 150 do redis.call('XACK', 'x', 'g', n) end
+        return redis.call('XTRIM', 'x', 'MAXLEN', 120, 'ACKED')";
+    const INTERSECT: &str = "redis.call('ZADD', 'y', 'inf', 'm', 1, 'n')
+        redis.call('ZINTERSTORE', 'd', 2, 'z', 'y', 'WEIGHTS', 5, 0)
+        return redis.call('ZSCORE', 'd', 'm')";
+    const OVERFLOW: &str = "redis.call('CMS.INITBYDIM', 'c', 9, 2)
+        redis.call('CMS.INCRBY', 'c', 'a', 7, 'a', 5000000000)
+        return redis.call('CMS.QUERY', 'c', 'a')[1]";
+    for (script, expected) in [
+        (TRIM, ["5", "30"]),
+        (INTERSECT, ["0", "5"]),
+        (OVERFLOW, ["4294967295", "7"]),
+    ] {
+        let results =
+            [REDIS_8_10, REDIS_8_12].map(|level| replica(level).apply(&["EVAL", script, "0"]));
+        assert_eq!(results, expected, "{script}");
+    }
+    let library = "#!lua name=l
+        redis.register_function('f', function() return 1 end)
+        redis.register_function('F', function() return 2 end)";
+    for (level, expected) in [(REDIS_8_10, "1"), (REDIS_8_12, "2")] {
+        let replica = replica(level);
+        replica.apply(&["FUNCTION", "LOAD", library]);
+        assert_eq!(replica.apply(&["FCALL", "f", "0"]), expected);
     }
 }

@@ -67,6 +67,7 @@ fn scripts_answer_as_redis_does() {
             || name(&path).starts_with("vector_set_")
             || name(&path).ends_with("_of_7_4")
             || name(&path).ends_with("_of_8_10")
+            || name(&path).ends_with("_of_8_12")
             || name(&path).ends_with("_corrected")
             || script.contains("\nadvance")
             || script.contains("\nclock")

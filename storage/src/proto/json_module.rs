@@ -53,9 +53,8 @@ impl JsonModule {
         self.is_of_valkey || self.version < 80_000
     }
 
-    /// Whether a directive can make its writes create the missing objects on their path, as from Redis 8.12 on. The release candidates of
-    /// 8.12 have the versions 8.11.x.
-    pub fn can_create_paths(self) -> bool {
+    /// Whether the server is Redis 8.12 or later. Its release candidates have the versions 8.11.x.
+    pub fn is_of_redis_8_12(self) -> bool {
         !self.is_of_valkey && self.version >= 81_100
     }
 }

@@ -473,55 +473,23 @@ fn features_of_redis_8_12_are_named() {
         &report(none, "bless|clear", vec![]),
         &["ok features: found none"],
     );
-    let roaring = vec![
-        ("CONFIG GET bitmap", words("name yes")),
-        ("TYPE", line("+bitmap")),
-    ];
+    let bitmaps = vec![("TYPE", line("+bitmap"))];
     assert_has(
-        &report(
-            "blessed_keys:3 hash_template_keys:7",
-            "saddex bitroarop",
-            roaring,
-        ),
+        &report(expiring, "saddex", bitmaps),
+        &["ok features: found none", "ok types: bitmap"],
+    );
+    assert_has(
+        &report("blessed_keys:3 hash_template_keys:7", "", vec![]),
         &[
-            "OBSTACLE features: compressed bitmaps of Redis 8.12: keys in the sample (1), BITROAROP (2), bitmap-default-roaring yes",
             "OBSTACLE features: (BLESS) of Redis 8.12: keys (3)",
-            "OBSTACLE features: expiring set members of Redis 8.12: SADDEX (2)",
             "warning features: compact hashes become ordinary hashes here: 7",
-            "- features (OBSTACLE): SPERSIST",
+            "- features (OBSTACLE): BLESS CLEAR",
         ],
     );
-    let modules = vec![
-        ("CONFIG GET json", words("name yes")),
-        ("TYPE", line("+CMSk-TYPE")),
-    ];
     assert_has(
-        &report(none, "", modules),
-        &[
-            "OBSTACLE features: Count-Min sketches of Redis 8.12: keys in the sample (1)",
-            "OBSTACLE features: JSON paths of Redis 8.12: json-auto-create-deep-paths yes",
-        ],
+        &report(none, "", vec![("CONFIG GET json", words("name yes"))]),
+        &["OBSTACLE features: JSON paths of Redis 8.12: json-auto-create-deep-paths yes"],
     );
-    for (encoding, finding) in [
-        (
-            bulk("listpackex"),
-            "OBSTACLE features: expiring set members of Redis 8.12: keys in the sample (2)",
-        ),
-        (
-            bulk("hashtable"),
-            "unchecked features: whether large sets are among them",
-        ),
-        (
-            line("-NOPERM no"),
-            "unchecked features: whether large sets are among them",
-        ),
-    ] {
-        let replies = vec![("TYPE", line("+set")), ("OBJECT ENCODING", encoding)];
-        assert_has(
-            &report(expiring, "", replies),
-            &[finding, "ok types: set (2)"],
-        );
-    }
     let hidden = report("blessed_keys:3", "", vec![("CONFIG", line("-NOPERM no"))]);
     assert_has(
         &hidden,

@@ -8,15 +8,14 @@ use super::{profile, sentinel};
 const OF_OTHER_SERVERS: &str = "@gears @graph @pathhash @ratelimit @triggers \
     acl|delrole acl|digest acl|getrole acl|roles acl|setrole \
     backup backup|abort backup|cleanup backup|help backup|list backup|seal backup|start backup|status \
-    bf.debug bitconvert bitrangeintarray bitroarop bless bless|clear bless|get bless|help bless|scan bless|set bzmove cf.compact cf.debug \
+    bf.debug bitconvert bitroarop bless bless|clear bless|get bless|help bless|scan bless|set cf.compact cf.debug \
     cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|cancelslotmigrations cluster|delslots cluster|delslotsrange \
     cluster|failover cluster|flushslot cluster|flushslots cluster|forget cluster|getslotmigrations cluster|links cluster|meet \
     cluster|migrateslots cluster|migration cluster|replicate cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot \
     cluster|syncslots config|info failover ft.cursor|del ft.cursor|read gcra gcrasetvalue host: json.copy json.count json.debug|help \
     json.debug|memory module|load module|loadex module|unload \
     phdel phget phgetall phmget phmset phpathcount phpathdel phpathexists phpathscan phprefixes phscan phset post \
-    saddex sexpire sexpireat sexpiretime sflush spersist spexpire spexpireat spexpiretime spttl stralgo sttl \
-    tfcall tfcallasync tfunction trimslots zmove zmovemember";
+    sflush stralgo tfcall tfcallasync tfunction trimslots";
 
 /// The beginnings of internal commands of those modules, and of the commands of modules that TinyKV lacks.
 const PREFIXES: &str =

@@ -121,7 +121,7 @@ fn a_wrong_rule_changes_nothing() {
 fn commands_of_other_servers_and_stored_typos_are_accepted() {
     let mut users = Users::default();
     let rules =
-        "-ZMOVE -@pathhash -graph.query -module|load +cluster|reset -failover +select|0 (-tfcall)";
+        "-BLESS -@pathhash -graph.query -module|load +cluster|reset -failover +select|0 (-tfcall)";
     set(&mut users, b"u", rules).expect("real names");
     let stored = keyspace::dataset::StoredUsers {
         version: 1,

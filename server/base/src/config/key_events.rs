@@ -68,9 +68,9 @@ impl KeyEvents {
         (self.meets(CLASSES) && self.meets(CHANNELS_OF_KEYS)) || self.has_fields()
     }
 
-    /// Whether the fields of hashes are published.
+    /// Whether the fields of hashes, or the members of sets, are published.
     pub fn has_fields(self) -> bool {
-        self.has_letter(b'h') && self.meets(CHANNELS_OF_FIELDS)
+        (self.has_letter(b'h') || self.has_letter(b's')) && self.meets(CHANNELS_OF_FIELDS)
     }
 
     /// Whether events of this name are published.

@@ -1,4 +1,4 @@
-//! Counting and finding bits: BITCOUNT BITPOS.
+//! Counting and finding bits: BITCOUNT BITPOS BITRANGEINTARRAY.
 
 use std::ops::Range;
 
@@ -13,6 +13,8 @@ use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
 use super::super::string::clamped_range;
 use super::{bit_at, bits, unit};
+use crate::budget::Budget;
+use crate::sample::check_reply;
 
 /// A range as given: both ends included, negative ones counted from the end of the string.
 struct Span {
@@ -188,6 +190,66 @@ fn find(string: StringRef<'_>, bits: &Range<usize>, wanted: bool) -> Option<usiz
         at += slice.len();
     }
     among(whole.end * 8..bits.end)
+}
+
+/// BITRANGEINTARRAY key start end [BYTE | BIT] [LIMIT count] [ZEROS]
+pub(super) fn bitrangeintarray(
+    ctx: &ReadContext<'_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let (key, start, end) = (args.bytes()?, args.int()?, args.int()?);
+    let (mut in_bits, mut wants_zeros, mut limit) = (false, false, usize::MAX);
+    while !args.is_empty() {
+        if args.remaining() > 1 && args.flag("LIMIT") {
+            limit = usize::try_from(args.int()?).map_err(|_| CommandError::NEGATIVE_LIMIT)?;
+        } else if args.flag("ZEROS") {
+            wants_zeros = true;
+        } else {
+            in_bits = unit(args)?;
+        }
+    }
+    let object = ctx.view.lookup(key)?;
+    let string = bits(object.as_ref())?;
+    let mut range = match limit == 0 || (start < 0 && start > end) {
+        true => 0..0,
+        false => Span {
+            start,
+            end,
+            in_bits,
+        }
+        .of(string.len()),
+    };
+    if ctx.defers(work(object.as_ref(), &range).max(range.len().min(limit) as u64)) {
+        return Ok(());
+    }
+    let (first, budget, mut count) = (out.mark(), Budget::of(&ctx.view), 0);
+    let (mut at, flip) = (range.start / 8 * 8, if wants_zeros { u64::MAX } else { 0 });
+    let slices = string.slices(range.start / 8..range.end.div_ceil(8));
+    for bytes in slices.flat_map(|slice| slice.chunks(8)) {
+        let mut word = [0; 8];
+        word[..bytes.len()].copy_from_slice(bytes);
+        let (mut word, next) = (u64::from_be_bytes(word) ^ flip, at + 8 * bytes.len());
+        while word != 0 {
+            let bit = at + word.leading_zeros() as usize;
+            word ^= 1 << (63 - word.leading_zeros());
+            if bit < next && range.contains(&bit) {
+                out.integer(bit as i64);
+                check_reply(budget, out, first)?;
+                count += 1;
+                if count == limit {
+                    // A range of bytes ends with a whole byte, so that the next call can begin at the following one.
+                    range.end = if in_bits { bit + 1 } else { (bit | 7) + 1 };
+                }
+            }
+        }
+        at = next;
+        if at >= range.end {
+            break;
+        }
+    }
+    out.array_since(first, count);
+    Ok(())
 }
 
 #[cfg(test)]

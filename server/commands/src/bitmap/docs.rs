@@ -128,6 +128,28 @@ pub(super) const BITPOS: &Doc = &Doc::new(
 .complexity("O(N)")
 .arguments(&[KEY, Argument::integer("bit"), RANGE]);
 
+pub(super) const BITRANGEINTARRAY: &Doc = &Doc::new(
+    "bitrangeintarray",
+    "8.12.0",
+    "Lists the offsets of the bits in a range that are set, or of those that are not.",
+)
+.complexity("O(N)")
+.arguments(&[
+    KEY,
+    Argument::integer("start"),
+    Argument::integer("end"),
+    Argument::oneof(
+        "unit",
+        &[
+            Argument::token("byte", "BYTE"),
+            Argument::token("bit", "BIT"),
+        ],
+    )
+    .optional(),
+    Argument::integer("count").after("LIMIT").optional(),
+    Argument::token("zeros", "ZEROS").optional(),
+]);
+
 pub(super) const GETBIT: &Doc = &Doc::new("getbit", "2.2.0", "Reads one bit of a string.")
     .complexity("O(1)")
     .arguments(&[KEY, OFFSET]);

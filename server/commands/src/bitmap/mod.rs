@@ -10,6 +10,7 @@ mod single;
 
 use keyspace::dataset::Object;
 use keyspace::types::StringRef;
+use storage::level::REDIS_8_12;
 
 use super::args::Args;
 use super::cost::{self, Cost};
@@ -32,6 +33,15 @@ pub static COMMANDS: &[DataCommand] = &[
         .cost(Cost::Of(cost::bitcount)),
     DataCommand::read(docs::BITPOS, -3, BITMAP, &[READ], count::bitpos)
         .cost(Cost::Of(cost::bitpos)),
+    DataCommand::read(
+        docs::BITRANGEINTARRAY,
+        -4,
+        BITMAP,
+        &[READ],
+        count::bitrangeintarray,
+    )
+    .cost(Cost::Of(cost::bitcount))
+    .since(REDIS_8_12),
     DataCommand::read(docs::BITFIELD_RO, -2, BITMAP, &[READ], field::bitfield_ro)
         .selecting(needs::fields)
         .fast(),

@@ -1,6 +1,6 @@
 //! The rules that rows name for their effects.
 //!
-//! All effects but HPEXPIREAT are commands of Redis 7.0, and all payloads have its format. So one stream serves Redis and Valkey, although
+//! Effects are commands of Redis 7.0, and payloads have its format, unless it cannot hold the data: see HPEXPIREAT and SADDEX. So one stream serves Redis and Valkey, although
 //! neither reads the other's newer payloads.
 
 use keyspace::dataset::{Object, Txn};
@@ -11,6 +11,7 @@ use storage::Result;
 use storage::ids::DbIndex;
 
 use super::{Effects, Write};
+use crate::elements::expiry_of;
 use crate::number::parse_i64;
 
 /// No effects.
@@ -186,10 +187,76 @@ pub(crate) fn listed_fields<const STEP: usize>(
     txn: &mut Txn<'_>,
     effects: &mut Effects,
 ) -> Result<()> {
+    fields(listed(write, b"FIELDS", STEP), write, txn, effects)
+}
+
+/// The names after `keyword` and its count. Each takes `step` arguments.
+fn listed<'a>(
+    write: &Write<'a>,
+    keyword: &'static [u8],
+    step: usize,
+) -> impl Iterator<Item = &'a [u8]> + use<'a> {
     let options = write.args[2..].iter().copied();
-    let mut listed = options.skip_while(|arg| !arg.eq_ignore_ascii_case(b"FIELDS"));
+    let mut listed = options.skip_while(move |arg| !arg.eq_ignore_ascii_case(keyword));
     let count = listed.nth(1).and_then(parse_i64).unwrap_or(0) as usize;
-    fields(listed.step_by(STEP).take(count), write, txn, effects)
+    listed.step_by(step).take(count)
+}
+
+/// Sets the members of `MEMBERS count member...` to their current state.
+pub(crate) fn listed_members(
+    write: &Write<'_>,
+    txn: &mut Txn<'_>,
+    effects: &mut Effects,
+) -> Result<()> {
+    members(listed(write, b"MEMBERS", 1), write, txn, effects)
+}
+
+/// SADD. A replica would keep the expiry of an expired member that is added again before its removal.
+pub(crate) fn added_members(
+    write: &Write<'_>,
+    txn: &mut Txn<'_>,
+    effects: &mut Effects,
+) -> Result<()> {
+    let may_expire = |it: Object<'_>| it.set().is_some_and(|set| set.as_fields().is_some());
+    let may_expire = txn.view().peek(write.args[1])?.is_some_and(may_expire);
+    match may_expire {
+        true => members(write.args[2..].iter().copied(), write, txn, effects),
+        false => same(write, txn, effects),
+    }
+}
+
+/// Sets members of a set to their current state.
+fn members<'a>(
+    names: impl Iterator<Item = &'a [u8]>,
+    write: &Write<'a>,
+    txn: &Txn<'_>,
+    effects: &mut Effects,
+) -> Result<()> {
+    if !write.has_event {
+        return Ok(());
+    }
+    let (db, key, view) = (txn.db(), write.args[1], txn.view());
+    let (object, mut gone) = (view.peek(key)?, Vec::new());
+    for name in names {
+        match object.as_ref().and_then(|it| expiry_of(&view, it, name)) {
+            None => gone.push(name),
+            Some(None) => effects.push(db, &[b"SADDEX", key, b"MEMBERS", b"1", name]),
+            Some(Some(at_ms)) => effects.push(
+                db,
+                &[
+                    b"SADDEX",
+                    key,
+                    b"PXAT",
+                    &write.unix_ms(at_ms),
+                    b"MEMBERS",
+                    b"1",
+                    name,
+                ],
+            ),
+        }
+    }
+    effects.push_elements(db, b"SREM", key, gone.into_iter());
+    Ok(())
 }
 
 /// Sets fields of a hash to their current state.

@@ -1,17 +1,18 @@
 //! Commands on both the values and the expiry times of fields: HGETEX HGETDEL HSETEX.
 
-use keyspace::types::{Edit, Hash, HashRef};
+use keyspace::types::{Edit, Expiring, Hash, HashRef};
 use resp::Writer;
 
 use super::super::args::Args;
 use super::super::context::WriteContext;
-use super::super::error::{CommandError, CommandResult};
-use super::expire::{Outcome, expire_field, fields, persist_field};
-use super::options::{self, Expiry, SetOptions};
+use super::super::error::CommandResult;
 use super::read::write_value;
 use super::with_hash;
 use super::write::{Fields, check_type, notify_deleted};
 use crate::budget::{self, Budget};
+use crate::elements::FIELDS;
+use crate::elements::expire::{Outcome, expire, persist};
+use crate::elements::options::{self, Expiry, SetOptions};
 
 /// Writes the value of a field, or null. Returns whether the field exists.
 fn answer_field(
@@ -48,26 +49,19 @@ pub(super) fn hgetex(
         hash.expect_expiry(edit);
         let change = |field: &&[u8]| {
             let view = hash.as_ref().at(edit.expiry_ms());
-            match answer_field(Some(view), field, |field| edit.hash(field), out) {
-                true => change_expiry(hash, field, expiry, edit),
-                false => Outcome::NoField,
+            match (
+                answer_field(Some(view), field, |field| edit.hash(field), out),
+                expiry,
+            ) {
+                (true, Expiry::AtMs(expire_at_ms)) => expire(hash, field, expire_at_ms, edit),
+                (true, _) => persist(hash, field, edit),
+                (false, _) => Outcome::Missing,
             }
         };
         let outcomes: Vec<Outcome> = fields.iter().map(change).collect();
         (outcomes, hash.as_ref().is_empty())
     })?;
-    notify_deleted(
-        ctx,
-        key,
-        &Outcome::Deleted.among(fields, &outcomes),
-        emptied,
-    );
-    if outcomes.contains(&Outcome::Set) {
-        let persisted = expiry == Expiry::Clear;
-        let event = if persisted { "hpersist" } else { "hexpire" };
-        ctx.txn
-            .notify_fields(event, key, Outcome::Set.among(fields, &outcomes));
-    }
+    FIELDS.notify(ctx, key, fields, &outcomes, emptied);
     Ok(())
 }
 
@@ -83,15 +77,6 @@ fn check_repeated(ctx: &mut WriteContext<'_, '_>, key: &[u8], fields: &[&[u8]]) 
     })?)
 }
 
-/// Changes the expiry of an existing field.
-fn change_expiry(hash: &mut Hash, field: &[u8], expiry: Expiry, edit: &mut Edit<'_>) -> Outcome {
-    match expiry {
-        Expiry::AtMs(expire_at_ms) => expire_field(hash, field, expire_at_ms, edit),
-        _ if persist_field(hash, field, edit) == 1 => Outcome::Set,
-        _ => Outcome::NotAllowed,
-    }
-}
-
 /// HGETDEL key FIELDS numfields field [field ...]
 pub(super) fn hgetdel(
     ctx: &mut WriteContext<'_, '_>,
@@ -100,7 +85,7 @@ pub(super) fn hgetdel(
 ) -> CommandResult {
     let key = args.bytes()?;
     check_type(ctx, key)?;
-    let fields = fields(args, CommandError::NUMBER_OF_FIELDS)?;
+    let fields = options::last_names(&FIELDS, args)?;
     out.array(fields.len());
     let (deleted, emptied) = ctx.txn.edit_hash(key, |hash, edit| {
         // One by one: a field that is named twice has no value the second time.
@@ -163,7 +148,7 @@ fn set_expiring(hash: &mut Hash, options: &SetOptions<'_>, edit: &mut Edit<'_>) 
         match options.expiry {
             Expiry::AtMs(expire_at_ms) => {
                 hash.set_keeping_expiry(field, value, edit);
-                outcome = Some(expire_field(hash, field, expire_at_ms, edit));
+                outcome = Some(expire(hash, field, expire_at_ms, edit));
             }
             Expiry::Keep => {
                 hash.set_keeping_expiry(field, value, edit);

@@ -4,9 +4,7 @@ pub mod import;
 
 mod count;
 mod docs;
-mod expire;
 mod expiring;
-mod options;
 mod read;
 mod write;
 
@@ -19,6 +17,7 @@ use super::context::{ReadContext, WriteContext};
 use super::cost::{self, Cost};
 use super::docs::Doc;
 use super::effects::rules;
+use super::elements::{FIELDS, options};
 use super::error::{CommandError, CommandResult};
 use super::expiry::Unit;
 use super::key_specs::{DELETE, INSERT, INSPECT, MODIFY, OVERWRITE, READ, TAKE, UPDATE};
@@ -55,16 +54,16 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::HRANDFIELD, -2, HASH, &[READ], read::hrandfield)
         .selecting(needs::shown_at_random),
     ttl_row(docs::HTTL, |ctx, args, out| {
-        expire::reply_expiries(Unit::Seconds, ctx, args, out)
+        FIELDS.reply_expiries(Unit::Seconds, ctx, args, out)
     }),
     ttl_row(docs::HPTTL, |ctx, args, out| {
-        expire::reply_expiries(Unit::Millis, ctx, args, out)
+        FIELDS.reply_expiries(Unit::Millis, ctx, args, out)
     }),
     ttl_row(docs::HEXPIRETIME, |ctx, args, out| {
-        expire::reply_expiries(Unit::AtSeconds, ctx, args, out)
+        FIELDS.reply_expiries(Unit::AtSeconds, ctx, args, out)
     }),
     ttl_row(docs::HPEXPIRETIME, |ctx, args, out| {
-        expire::reply_expiries(Unit::AtMillis, ctx, args, out)
+        FIELDS.reply_expiries(Unit::AtMillis, ctx, args, out)
     }),
     DataCommand::write(docs::HSET, -4, HASH, &[UPDATE], write::hset)
         .effects(rules::same)
@@ -98,23 +97,25 @@ pub static COMMANDS: &[DataCommand] = &[
         .deny_oom()
         .fast(),
     expire_row(docs::HEXPIRE, |ctx, args, out| {
-        expire::expire_by("hexpire", Unit::Seconds, ctx, args, out)
+        FIELDS.expire("hexpire", Unit::Seconds, ctx, args, out)
     }),
     expire_row(docs::HPEXPIRE, |ctx, args, out| {
-        expire::expire_by("hpexpire", Unit::Millis, ctx, args, out)
+        FIELDS.expire("hpexpire", Unit::Millis, ctx, args, out)
     }),
     expire_row(docs::HEXPIREAT, |ctx, args, out| {
-        expire::expire_by("hexpireat", Unit::AtSeconds, ctx, args, out)
+        FIELDS.expire("hexpireat", Unit::AtSeconds, ctx, args, out)
     })
     .unix_time(&UnixTime::Second(1_000, "hpexpireat")),
     expire_row(docs::HPEXPIREAT, |ctx, args, out| {
-        expire::expire_by("hpexpireat", Unit::AtMillis, ctx, args, out)
+        FIELDS.expire("hpexpireat", Unit::AtMillis, ctx, args, out)
     })
     .unix_time(&UnixTime::Second(1, "hpexpireat")),
-    DataCommand::write(docs::HPERSIST, -5, HASH, &[UPDATE], expire::hpersist)
-        .effects(rules::listed_fields::<1>)
-        .selecting(needs::fields)
-        .fast(),
+    DataCommand::write(docs::HPERSIST, -5, HASH, &[UPDATE], |ctx, args, out| {
+        FIELDS.persist(ctx, args, out)
+    })
+    .effects(rules::listed_fields::<1>)
+    .selecting(needs::fields)
+    .fast(),
     DataCommand::write(docs::HGETEX, -5, HASH, &[MODIFY], expiring::hgetex)
         .effects(rules::listed_fields::<1>)
         .selecting(needs::fields)

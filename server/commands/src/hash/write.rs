@@ -5,7 +5,7 @@ use resp::Writer;
 use super::super::args::Args;
 use super::super::context::WriteContext;
 use super::super::error::{CommandError, CommandResult};
-use super::hash;
+use crate::elements::FIELDS;
 
 /// HSET key field value [field value ...]
 pub(super) fn hset(
@@ -62,10 +62,7 @@ pub(crate) fn set_fields(
 
 /// Refuses a key of another type.
 pub(super) fn check_type(ctx: &mut WriteContext<'_, '_>, key: &[u8]) -> CommandResult {
-    if let Some(object) = ctx.txn.lookup(key)? {
-        hash(&object)?;
-    }
-    Ok(())
+    FIELDS.exists(ctx, key).map(drop)
 }
 
 /// HSETNX key field value
@@ -95,11 +92,10 @@ pub(super) fn hdel(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let (key, fields) = (args.bytes()?, args.rest());
-    let Some(object) = ctx.txn.lookup(key)? else {
+    if !FIELDS.exists(ctx, key)? {
         out.integer(0);
         return Ok(());
-    };
-    hash(&object)?;
+    }
     let (deleted, emptied) = ctx.txn.edit_hash(key, |hash, edit| {
         let remove = |field: &&[u8]| hash.remove(field, edit);
         let deleted: Fields<'_> = fields.iter().copied().filter(remove).collect();

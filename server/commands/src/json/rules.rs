@@ -145,7 +145,7 @@ impl Rules {
         uncertain(
             places == 0
                 && self.is_redis_8_10()
-                && self.module.is_some_and(JsonModule::can_create_paths),
+                && self.module.is_some_and(JsonModule::is_of_redis_8_12),
             "a path that does not exist, which Redis creates with json-auto-create-deep-paths yes",
         )
     }

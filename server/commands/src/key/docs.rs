@@ -138,7 +138,11 @@ pub(super) const MEMORY_USAGE: &Doc = &Doc::new(
 
 pub(super) const MOVE: &Doc = &Doc::new("move", "1.0.0", "Moves a key to another database.")
     .complexity("O(1)")
-    .arguments(&[KEY, Argument::integer("db")]);
+    .arguments(&[
+        KEY,
+        Argument::integer("db"),
+        Argument::token("replace", "REPLACE").optional(),
+    ]);
 
 pub(super) const OBJECT: &Doc =
     &Doc::new("object", "2.2.3", "Reports how a value is stored and used.")

@@ -129,6 +129,11 @@ fn decode(txn: &mut Txn<'_>, payload: &[u8]) -> CommandResult<rdb::Value> {
         let more = root.memory_bytes().saturating_sub(size.bytes);
         budget::reserve(txn, budget::to_build(Group::Json, 0, more))?;
     }
+    if let rdb::Value::Bitmap(bitmap) = &value {
+        // Besides its chunks, a string has a table of them.
+        let bytes = bitmap.stored_bytes() + bitmap.len / 512;
+        budget::reserve(txn, budget::to_store(Group::String, 1, bytes))?;
+    }
     if let rdb::Value::Suggestions(all) = &value {
         // Each has a string, a score and a payload, and the string is folded too.
         let folded = all.iter().map(|(text, ..)| text.len()).sum();

@@ -13,7 +13,7 @@ mod walk;
 pub use debug::DEBUG;
 
 use storage::ids::{DB_COUNT, DbIndex};
-use storage::level::ADMIN_COMMANDS;
+use storage::level::{ADMIN_COMMANDS, REDIS_8_12};
 
 use super::args::Args;
 use super::cost::{self, Cost};
@@ -123,8 +123,9 @@ pub static COMMANDS: &[DataCommand] = &[
         .overwrites(1)
         .deny_oom()
         .databases(&DbUse::COPY),
-    DataCommand::write(docs::MOVE, 3, KEY, &[MODIFY], rename::move_key)
-        .effects(rules::same)
+    DataCommand::write(docs::MOVE, -3, KEY, &[MODIFY], rename::move_key)
+        .effects(rename::move_effects)
+        .options_since(REDIS_8_12)
         .cost(Cost::Of(cost::copy))
         .selecting(needs::key_itself)
         .time(Time::Long)

@@ -153,23 +153,44 @@ pub(super) fn copy_effects(
     added
 }
 
-/// MOVE key db
+/// MOVE key db [REPLACE]
 pub(super) fn move_key(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
+    let mut options = Args::after(args.all(), 2);
+    let replaces = options.flag("REPLACE");
+    options.finish()?;
     let (key, to_db) = (args.bytes()?, db_index(args)?);
     if to_db == ctx.txn.db() {
         return Err(CommandError::SAME_OBJECT);
     }
     budget::reserve_rewrite_of(ctx.txn, key)?;
-    let moved = ctx.txn.move_to(key, to_db)?;
+    let moved = ctx.txn.move_to(key, to_db, replaces)?;
     if moved {
         ctx.txn.notify("move_from", key);
         notify_in(ctx, to_db, "move_to", key);
     }
     out.integer(moved.into());
+    Ok(())
+}
+
+/// Redis has no REPLACE.
+pub(super) fn move_effects(
+    write: &Write<'_>,
+    txn: &mut Txn<'_>,
+    effects: &mut Effects,
+) -> storage::Result<()> {
+    let (plain, options) = write.args.split_at(3);
+    if write.has_event
+        && let Ok(to_db) = db_index(&mut Args::after(plain, 1))
+    {
+        if !options.is_empty() {
+            effects.push(to_db, &[b"DEL", plain[1]]);
+        }
+        effects.push(txn.db(), plain);
+    }
     Ok(())
 }
 

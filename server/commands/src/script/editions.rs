@@ -6,13 +6,15 @@ use std::sync::OnceLock;
 
 use keyspace::dataset::Program;
 use lua::Edition;
-use storage::level::{Level, REDIS_8};
+use storage::level::{Level, REDIS_8, REDIS_8_12};
 
 use crate::error::CommandResult;
 
 /// The edition in which sources are compiled at this level. The second one only runs libraries that fail in the third: see [`compiled`].
 pub const fn edition(level: Level) -> Edition {
-    if level.0 >= REDIS_8.0 {
+    if level.0 >= REDIS_8_12.0 {
+        Edition::Fourth
+    } else if level.0 >= REDIS_8.0 {
         Edition::Third
     } else {
         Edition::First

@@ -1,6 +1,7 @@
 //! Members drawn at random: SRANDMEMBER SPOP.
 
-use keyspace::types::{Edit, Set};
+use keyspace::types::table::TableOrder;
+use keyspace::types::{Edit, Item, Set};
 use resp::Writer;
 use storage::random;
 
@@ -61,8 +62,12 @@ pub(super) fn spop(
     }
     let mut seed = ctx.txn.random();
     ctx.txn.edit_set(key, |set, edit| {
+        let random = &mut || random::next(&mut seed);
+        if set.as_ref().len() > len {
+            return pop_among_expired(set, popped, random, edit, out);
+        }
         for _ in 0..popped {
-            pop(set, &mut || random::next(&mut seed), edit, out);
+            pop(set, random, edit, out);
         }
     })?;
     Ok(())
@@ -91,6 +96,27 @@ fn write_all(ctx: &mut WriteContext<'_, '_>, key: &[u8], out: &mut Writer<'_>) -
 fn pop(set: &mut Set, random: &mut dyn FnMut() -> u64, edit: &mut Edit<'_>, out: &mut Writer<'_>) {
     let member = set.as_ref().random(random).map(|member| member.to_vec());
     if let Some(member) = member {
+        set.remove(&member, edit);
+        out.bulk(&member);
+    }
+}
+
+/// Pops members of a set that still holds many expired ones. A draw could hit those again and again.
+#[cold]
+fn pop_among_expired(
+    set: &mut Set,
+    count: usize,
+    random: &mut dyn FnMut() -> u64,
+    edit: &mut Edit<'_>,
+    out: &mut Writer<'_>,
+) {
+    let live = set
+        .as_ref()
+        .at(edit.expiry_ms())
+        .in_order(TableOrder::Common);
+    let mut members = Vec::from_iter(live.iter().map(Item::to_vec));
+    for _ in 0..count {
+        let member = members.swap_remove((random() % members.len() as u64) as usize);
         set.remove(&member, edit);
         out.bulk(&member);
     }

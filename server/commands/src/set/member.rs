@@ -1,7 +1,7 @@
 //! Members one by one: SADD SREM SMOVE SCARD SISMEMBER SMISMEMBER SMEMBERS SSCAN.
 
 use keyspace::dataset::Object;
-use keyspace::types::SetRef;
+use keyspace::types::{Expiring, SetRef};
 use resp::Writer;
 
 use super::super::args::Args;
@@ -10,6 +10,7 @@ use super::super::error::CommandResult;
 use super::super::reply::write_item;
 use super::super::scan::{Options, Over, cursor};
 use super::set;
+use crate::elements::{MEMBERS, expiry_of};
 
 /// SCARD key
 pub(super) fn scard(
@@ -138,17 +139,6 @@ pub(super) fn srem(
         return Ok(());
     };
     set(&object)?;
-    let removed = remove_all(ctx, key, members)?;
-    out.integer(removed as i64);
-    Ok(())
-}
-
-/// Removes members from the existing set at `key`, and returns how many were removed. An empty set is deleted.
-fn remove_all(
-    ctx: &mut WriteContext<'_, '_>,
-    key: &[u8],
-    members: &[&[u8]],
-) -> CommandResult<usize> {
     let (removed, emptied) = ctx.txn.edit_set(key, |set, edit| {
         let remove = |member: &&&[u8]| set.remove(member, edit);
         let removed = members.iter().filter(remove).count();
@@ -157,7 +147,8 @@ fn remove_all(
     if removed > 0 {
         ctx.notify_removal("srem", key, emptied);
     }
-    Ok(removed)
+    out.integer(removed as i64);
+    Ok(())
 }
 
 /// SMOVE source destination member
@@ -172,23 +163,51 @@ pub(super) fn smove(
         return Ok(());
     };
     set(&source)?;
-    if let Some(destination) = ctx.txn.lookup(to)? {
-        set(&destination)?;
-    }
-    let moved = if from == to {
-        let view = ctx.txn.view();
-        let object = view.peek(from)?;
-        let set = object.as_ref().map(set).transpose()?;
-        set.is_some_and(|set| set.contains(member, |member| view.element_hash(member)))
-    } else {
-        remove_all(ctx, from, &[member])? > 0
-    };
-    if moved && from != to {
-        let added = ctx.txn.edit_set(to, |set, edit| set.insert(member, edit))?;
-        if added {
-            ctx.txn.notify("sadd", to);
+    MEMBERS.exists(ctx, to)?;
+    let found = match from == to {
+        true => {
+            let view = ctx.txn.view();
+            view.peek(from)?
+                .and_then(|it| expiry_of(&view, &it, member))
         }
+        false => {
+            let (found, emptied) = ctx.txn.edit_set(from, |set, edit| {
+                let found = set.expiry_of(member, edit);
+                set.remove(member, edit);
+                (found, set.is_emptied())
+            })?;
+            if let Some(expire_at_ms) = found {
+                ctx.notify_removal("srem", from, emptied);
+                add_moved(ctx, to, member, expire_at_ms)?;
+            }
+            found
+        }
+    };
+    out.integer(found.is_some().into());
+    Ok(())
+}
+
+/// Adds a member with the expiry that it had in its source.
+fn add_moved(
+    ctx: &mut WriteContext<'_, '_>,
+    key: &[u8],
+    member: &[u8],
+    expire_at_ms: Option<u64>,
+) -> CommandResult {
+    let (added, changes_expiry) = ctx.txn.edit_set(key, |set, edit| {
+        let added = set.insert(member, edit);
+        let had_expiry = !added && set.expiry_of(member, edit).flatten().is_some();
+        (
+            added,
+            (had_expiry || expire_at_ms.is_some()) && set.set_expiry(member, expire_at_ms, edit),
+        )
+    })?;
+    if added {
+        ctx.txn.notify("sadd", key);
     }
-    out.integer(moved.into());
+    if changes_expiry {
+        ctx.txn
+            .notify(expire_at_ms.map_or("spersist", |_| "sexpire"), key);
+    }
     Ok(())
 }

@@ -3,21 +3,25 @@
 mod algebra;
 mod docs;
 mod draw;
+mod expiring;
 mod member;
 
 use keyspace::dataset::{Object, Taken};
 use keyspace::types::SetRef;
-use storage::level::REDIS_8_10;
+use storage::level::{REDIS_8_10, REDIS_8_12};
 
 use super::algebra::{Operation, intersected, subtracted};
 use super::args;
 use super::cost::{self, Cost};
+use super::docs::Doc;
 use super::effects::rules;
+use super::elements::{MEMBERS, options};
 use super::error::{CommandError, CommandResult};
+use super::expiry::Unit;
 use super::key_specs::{DELETE, INSERT, INSPECT, KeySpec, OVERWRITE, READ, TAKE, UPDATE};
 use super::needs;
-use super::spec::{DataCommand, Group};
-use super::traits::Time;
+use super::spec::{DataCommand, Group, ReadFn, WriteFn};
+use super::traits::{Time, UnixTime};
 use super::unchanged;
 use super::work::{self, Work};
 
@@ -76,7 +80,7 @@ pub static COMMANDS: &[DataCommand] = &[
     .selecting(subtracted::<1, false>)
     .cost(Cost::Combines(Work::First)),
     DataCommand::write(docs::SADD, -3, SET, &[INSERT], member::sadd)
-        .effects(rules::same)
+        .effects(rules::added_members)
         .selecting(needs::all_members)
         .probe(unchanged::ALL_MEMBERS)
         .deny_oom()
@@ -128,7 +132,56 @@ pub static COMMANDS: &[DataCommand] = &[
     .work(Work::First)
     .overwrites(0)
     .deny_oom(),
+    ttl_row(docs::STTL, |ctx, args, out| {
+        MEMBERS.reply_expiries(Unit::Seconds, ctx, args, out)
+    }),
+    ttl_row(docs::SPTTL, |ctx, args, out| {
+        MEMBERS.reply_expiries(Unit::Millis, ctx, args, out)
+    }),
+    ttl_row(docs::SEXPIRETIME, |ctx, args, out| {
+        MEMBERS.reply_expiries(Unit::AtSeconds, ctx, args, out)
+    }),
+    ttl_row(docs::SPEXPIRETIME, |ctx, args, out| {
+        MEMBERS.reply_expiries(Unit::AtMillis, ctx, args, out)
+    }),
+    expiry_row(docs::SEXPIRE, -6, |ctx, args, out| {
+        MEMBERS.expire("sexpire", Unit::Seconds, ctx, args, out)
+    }),
+    expiry_row(docs::SPEXPIRE, -6, |ctx, args, out| {
+        MEMBERS.expire("spexpire", Unit::Millis, ctx, args, out)
+    }),
+    expiry_row(docs::SEXPIREAT, -6, |ctx, args, out| {
+        MEMBERS.expire("sexpireat", Unit::AtSeconds, ctx, args, out)
+    })
+    .unix_time(&UnixTime::Second(1_000, "spexpireat")),
+    expiry_row(docs::SPEXPIREAT, -6, |ctx, args, out| {
+        MEMBERS.expire("spexpireat", Unit::AtMillis, ctx, args, out)
+    })
+    .unix_time(&UnixTime::Second(1, "spexpireat")),
+    expiry_row(docs::SPERSIST, -5, |ctx, args, out| {
+        MEMBERS.persist(ctx, args, out)
+    }),
+    expiry_row(docs::SADDEX, -5, expiring::saddex)
+        .unix_time(&options::TIME_OF_ADD)
+        .deny_oom(),
 ];
+
+/// A command that reads the expiries of members.
+const fn ttl_row(doc: &'static Doc, handler: ReadFn) -> DataCommand {
+    DataCommand::read(doc, -5, SET, &[READ], handler)
+        .selecting(needs::listed_members)
+        .since(REDIS_8_12)
+        .fast()
+}
+
+/// A command that changes the expiries of members.
+const fn expiry_row(doc: &'static Doc, arity: i32, handler: WriteFn) -> DataCommand {
+    DataCommand::write(doc, arity, SET, &[UPDATE], handler)
+        .effects(rules::listed_members)
+        .selecting(needs::listed_members)
+        .since(REDIS_8_12)
+        .fast()
+}
 
 /// Returns the object as a set. Refuses another type.
 fn set<'o>(object: &'o Object<'_>) -> CommandResult<SetRef<'o>> {

@@ -77,6 +77,7 @@ pub(super) fn xadd(
             "ERR The stream has exhausted the last possible ID, unable to add more items",
         ));
     }
+    let is_thorough = ctx.txn.follows_redis_8_12();
     let added = ctx.txn.edit_stream(key, |stream, edit| {
         if last.is_none() {
             stream.inherit_window(edit.limits());
@@ -85,7 +86,7 @@ pub(super) fn xadd(
         if let Some((producer, name)) = &message {
             stream.remember(producer, name, id, edit);
         }
-        Some((id, trim(&options, level, stream, edit)))
+        Some((id, trim(&options, level, is_thorough, stream, edit)))
     })?;
     let (id, trimmed) = added.ok_or(CommandError::reply(
         "ERR The ID specified in XADD is equal or smaller than the target stream top item",
@@ -104,12 +105,14 @@ fn drops_stale_references(options: &AddOptions<'_>, level: Level) -> bool {
 fn trim(
     options: &AddOptions<'_>,
     level: Level,
+    is_thorough: bool,
     stream: &mut Stream,
     edit: &mut Edit<'_>,
 ) -> Trimmed {
     match (options.keep, options.references) {
         (Some(keep), Some(references)) if options.looks_at_groups() => {
-            let mut trimmed = stream.trim_referenced(keep, references, options.limit, edit);
+            let mut trimmed =
+                stream.trim_referenced(keep, references, options.limit, is_thorough, edit);
             if drops_stale_references(options, level) {
                 stream.drop_stale_references(keep, &mut trimmed, edit);
             }
@@ -145,9 +148,10 @@ pub(super) fn xtrim(
     let options = parse::options(args, Syntax::at(level, false), ctx.txn.limits())?;
     let mut trimmed = Trimmed::default();
     if look(ctx, key, |_| ())?.is_some() {
-        trimmed = ctx
-            .txn
-            .edit_stream(key, |stream, edit| trim(&options, level, stream, edit))?;
+        let is_thorough = ctx.txn.follows_redis_8_12();
+        trimmed = ctx.txn.edit_stream(key, |stream, edit| {
+            trim(&options, level, is_thorough, stream, edit)
+        })?;
     }
     out.integer(trimmed.len as i64);
     notify_trimmed(ctx, key, trimmed);

@@ -54,7 +54,7 @@ impl Rules {
     /// Refuses flags that exclude each other, or that do not allow this number of members.
     pub(crate) fn check(&self, members: usize) -> CommandResult {
         let text = if self.nx && self.xx {
-            "ERR XX and NX options at the same time are not compatible"
+            return Err(CommandError::NX_AND_XX);
         } else if (self.nx && (self.gt || self.lt)) || (self.gt && self.lt) {
             "ERR GT, LT, and/or NX options at the same time are not compatible"
         } else if self.incr && members > 1 {

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use keyspace::dataset::{Object, View};
 use keyspace::types::{Item, SetRef, SortedSetRef};
 use resp::Writer;
-use storage::level::REDIS_8;
+use storage::level::{REDIS_8, REDIS_8_12};
 
 use super::super::algebra::{Operation, look_up};
 use super::super::args::Args;
@@ -55,7 +55,8 @@ pub(super) fn answer(
     let keys = keys(args, name)?;
     let objects = look_up(&ctx.view, keys, View::lookup, is_source)?;
     let may_count = ctx.may_answer_as(REDIS_8);
-    let options = Options::parse(args, operation, Reply::Members, keys.len(), may_count)?;
+    let mut options = Options::parse(args, operation, Reply::Members, keys.len(), may_count)?;
+    options.is_exact = ctx.may_answer_as(REDIS_8_12);
     if ctx.defers(operation.work().of(&objects)) {
         return Ok(());
     }
@@ -86,7 +87,7 @@ pub(super) fn zintercard(
     };
     let mut count = 0;
     let inputs = inputs(&objects, &options)?;
-    intersect(&ctx.view, inputs, options.aggregate, &mut |_, _| {
+    intersect(&ctx.view, inputs, &options, &mut |_, _| {
         count += 1;
         count < limit
     });
@@ -114,7 +115,9 @@ pub(super) fn store_result(
     let mut members = {
         let view = ctx.txn.view();
         let objects = look_up(&view, keys, View::peek, is_source)?;
-        let options = Options::parse(args, operation, Reply::Stored, keys.len(), may_count)?;
+        let mut options = Options::parse(args, operation, Reply::Stored, keys.len(), may_count)?;
+        // A copy keeps the scores that its source has.
+        options.is_exact = ctx.txn.level() >= REDIS_8_12 && !ctx.txn.suspends_expiry();
         run(operation, &view, &objects, &options)?
     };
     // The longest member goes first. If it makes the set large, no score passes through a flat set, which loses the sign of -0.
@@ -151,6 +154,8 @@ struct Options {
     with_scores: bool,
     /// 0 for no limit.
     limit: usize,
+    /// Whether 0 times infinity counts as 0 in every set of an intersection. Otherwise it makes the whole sum 0, as in Redis.
+    is_exact: bool,
 }
 
 impl Options {
@@ -166,6 +171,7 @@ impl Options {
             aggregate: Aggregate::Sum,
             with_scores: false,
             limit: 0,
+            is_exact: false,
         };
         let combines = operation != Operation::Subtract && reply != Reply::Count;
         while !args.is_empty() {
@@ -310,7 +316,7 @@ fn run(
         }
         Operation::Intersect => {
             let mut members = Vec::new();
-            intersect(view, inputs, options.aggregate, &mut |member, score| {
+            intersect(view, inputs, options, &mut |member, score| {
                 members.push((score, member.to_vec()));
                 true
             });
@@ -353,9 +359,10 @@ fn unite(inputs: &[Input<'_>], aggregate: Aggregate) -> Scored {
 fn intersect(
     view: &View<'_>,
     mut inputs: Vec<Input<'_>>,
-    aggregate: Aggregate,
+    options: &Options,
     emit: &mut dyn FnMut(&[u8], f64) -> bool,
 ) {
+    let aggregate = options.aggregate;
     inputs.sort_by_key(Input::len);
     let Some((smallest, others)) = inputs.split_first() else {
         return;
@@ -366,8 +373,15 @@ fn intersect(
         let hash = |member: &[u8]| view.element_hash(member);
         let first = or_zero(aggregate.weighted(score, smallest.weight));
         let score = others.iter().try_fold(first, |score, input| {
-            let other = input.source?.score(member, hash)?;
-            Some(aggregate.combine(score, aggregate.weighted(other, input.weight)))
+            let other = aggregate.weighted(input.source?.score(member, hash)?, input.weight);
+            Some(aggregate.combine(
+                score,
+                if options.is_exact {
+                    or_zero(other)
+                } else {
+                    other
+                },
+            ))
         });
         if score.is_some_and(|score| !emit(member, score)) {
             return;

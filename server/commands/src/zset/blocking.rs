@@ -42,13 +42,18 @@ fn put_back(_: &[&[u8]], reply: &Frame) -> Option<Vec<Vec<u8>>> {
         let [member, score] = pair else {
             return None;
         };
-        command.push(match score {
-            Frame::Double(score) => format!("{score:e}").into(),
-            text => text.as_bytes()?.to_vec(),
-        });
+        command.push(score_text(score)?);
         command.push(member.as_bytes()?.to_vec());
     }
     Some(command)
+}
+
+/// A score of a reply in either protocol, as an argument.
+pub(super) fn score_text(score: &Frame) -> Option<Vec<u8>> {
+    match score {
+        Frame::Double(score) => Some(format!("{score:e}").into()),
+        text => text.as_bytes().map(<[u8]>::to_vec),
+    }
 }
 
 /// - BZPOPMIN key [key ...] timeout

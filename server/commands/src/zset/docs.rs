@@ -21,6 +21,9 @@ const WEIGHTS: Argument = Argument::integer("weight")
     .optional()
     .multiple();
 
+const SOURCE: Argument = Argument::key("source", 0);
+const DESTINATION: Argument = Argument::key("destination", 1);
+const MOVED_COUNT: Argument = Argument::integer("count").after("COUNT").optional();
 const TIMEOUT: Argument = Argument::double("timeout");
 const END: Argument = Argument::oneof(
     "where",
@@ -54,6 +57,14 @@ const SORT_BY: Argument = Argument::oneof(
         Argument::token("bylex", "BYLEX"),
     ],
 );
+
+pub(super) const BZMOVE: &Doc = &Doc::new(
+    "bzmove",
+    "8.12.0",
+    "Moves members from an end to another sorted set, and waits for one if need be.",
+)
+.complexity("O(K*log(N)) for K moved members")
+.arguments(&[SOURCE, DESTINATION, END, TIMEOUT, MOVED_COUNT]);
 
 pub(super) const BZMPOP: &Doc = &Doc::new(
     "bzmpop",
@@ -188,6 +199,53 @@ pub(super) const ZLEXCOUNT: &Doc = &Doc::new(
 )
 .complexity("O(log(N))")
 .arguments(&[KEY, Argument::string("min"), Argument::string("max")]);
+
+pub(super) const ZMOVE: &Doc = &Doc::new(
+    "zmove",
+    "8.12.0",
+    "Moves members from an end or a range of scores to another sorted set.",
+)
+.complexity("O(K*log(N)) for K moved members")
+.arguments(&[
+    SOURCE,
+    DESTINATION,
+    Argument::oneof(
+        "selection",
+        &[
+            Argument::token("min", "MIN"),
+            Argument::token("max", "MAX"),
+            Argument::block(
+                "score-range",
+                &[
+                    Argument::token("byscore", "BYSCORE"),
+                    Argument::double("score-min"),
+                    Argument::double("score-max"),
+                ],
+            ),
+        ],
+    ),
+    MOVED_COUNT,
+]);
+
+pub(super) const ZMOVEMEMBER: &Doc = &Doc::new(
+    "zmovemember",
+    "8.12.0",
+    "Moves named members to another sorted set.",
+)
+.complexity("O(K*log(N)) for K moved members")
+.arguments(&[
+    SOURCE,
+    DESTINATION,
+    NX_OR_XX,
+    Argument::block(
+        "members",
+        &[
+            Argument::integer("num-members"),
+            Argument::string("member").multiple(),
+        ],
+    )
+    .after("MEMBERS"),
+]);
 
 pub(super) const ZMPOP: &Doc = &Doc::new(
     "zmpop",

@@ -6,6 +6,7 @@ mod blocking;
 mod bounds;
 mod docs;
 mod member;
+mod moves;
 mod needs;
 mod pop;
 mod query;
@@ -15,7 +16,7 @@ mod remove;
 use keyspace::dataset::{Object, Taken};
 use keyspace::types::{Item, SortedSetRef};
 use resp::{Protocol, Writer};
-use storage::level::TRANSACTIONS;
+use storage::level::{REDIS_8_12, TRANSACTIONS};
 
 use self::pop::End;
 use super::algebra::{Operation, intersected, subtracted};
@@ -209,7 +210,22 @@ pub static COMMANDS: &[DataCommand] = &[
     .selecting(subtracted::<2, true>)
     .cost(Cost::Combines(Work::First))
     .work(Work::First),
+    move_row(docs::ZMOVE, -4),
+    move_row(docs::BZMOVE, -5).waits(moves::FOR_SOURCE),
+    move_row(docs::ZMOVEMEMBER, -6),
 ];
+
+/// A command that moves members to another key.
+const fn move_row(doc: &'static Doc, arity: i32) -> DataCommand {
+    const KEYS: &[KeySpec] = &[TAKE, UPDATE.at(2)];
+    DataCommand::write(doc, arity, ZSET, KEYS, moves::zmove)
+        .effects(moves::effects)
+        .brings(moves::max_count)
+        .selecting(moves::needs)
+        .time(Time::LongIf(moves::may_move_many))
+        .since(REDIS_8_12)
+        .deny_oom()
+}
 
 /// A command that reads a range of members.
 const fn range_row(doc: &'static Doc, handler: ReadFn) -> DataCommand {

@@ -182,7 +182,7 @@ fn ranks(ends: &[&[u8]]) -> Option<RankSelection> {
 }
 
 /// Selects `count` members from the start or from the end.
-fn taken(count: Option<i64>, from_first: bool) -> Option<RankSelection> {
+pub(super) fn taken(count: Option<i64>, from_first: bool) -> Option<RankSelection> {
     let count = count.filter(|&count| count > 0)?;
     let (start, stop) = if from_first {
         (0, count - 1)

@@ -4,6 +4,7 @@ use commands::docs::{Argument, Doc};
 
 const SINCE: &str = "2.0.0";
 const KEY: Argument = Argument::key("key", 0);
+const CELL_SIZE: Argument = Argument::integer("cell-size").after("CELL_SIZE").optional();
 const ITEM: Argument = Argument::string("item");
 
 const EACH_ITEM: &str = "O(D) for each item, with a depth of D";
@@ -22,7 +23,7 @@ pub(super) const INCRBY: &Doc = &Doc::new(
 pub(super) const INFO: &Doc = &Doc::new(
     "cms.info",
     SINCE,
-    "Returns the width, depth and total count of a Count-Min sketch.",
+    "Returns the width, depth, total count and cell size of a Count-Min sketch.",
 )
 .complexity("O(1)")
 .arguments(&[KEY]);
@@ -33,7 +34,12 @@ pub(super) const INITBYDIM: &Doc = &Doc::new(
     "Creates a Count-Min sketch with a width and a depth.",
 )
 .complexity("O(1)")
-.arguments(&[KEY, Argument::integer("width"), Argument::integer("depth")]);
+.arguments(&[
+    KEY,
+    Argument::integer("width"),
+    Argument::integer("depth"),
+    CELL_SIZE,
+]);
 
 pub(super) const INITBYPROB: &Doc = &Doc::new(
     "cms.initbyprob",
@@ -45,6 +51,7 @@ pub(super) const INITBYPROB: &Doc = &Doc::new(
     KEY,
     Argument::double("error"),
     Argument::double("probability"),
+    CELL_SIZE,
 ]);
 
 pub(super) const MERGE: &Doc = &Doc::new(

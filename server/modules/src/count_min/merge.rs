@@ -6,7 +6,7 @@ use commands::error::{CommandError, CommandResult};
 use keyspace::dataset::View;
 use resp::Writer;
 
-use super::{COUNTER_BYTES, SUM, TYPE, grid};
+use super::{CELL_SIZE, SUM, TYPE, count_in, grid, max_count};
 use crate::sketch::{
     Draft, LOOKUP_STEPS, PAGE_BYTES, PAGE_FUEL, WRITE_FACTOR, fields, integer, is_zero, require,
 };
@@ -43,6 +43,10 @@ pub(super) fn merge(
                 fields(&value)[..SUM] == draft.fields[..SUM],
                 "CMS: width/depth is not equal",
             )?;
+            require(
+                fields(&value)[CELL_SIZE] == draft.fields[CELL_SIZE],
+                "CMS: cell size is not equal",
+            )?;
             values.push((value, weight));
         }
         let sources = values
@@ -71,7 +75,8 @@ fn source_count(text: &[u8], rest: &[&[u8]]) -> CommandResult<usize> {
 
 /// A weight may be negative, but no result.
 fn set_to_sum(draft: &mut Draft<'_>, sources: &mut [(Draft<'_>, i64)]) -> CommandResult {
-    let bytes = grid(draft.fields).bytes();
+    let grid = grid(draft.fields);
+    let (bytes, cell_bytes) = (grid.bytes(), grid.cell_bytes as usize);
     draft.spend(sources.len() * (bytes as usize).div_ceil(PAGE_BYTES) * (1 + LOOKUP_STEPS))?;
     let mut total = 0;
     for (source, weight) in &*sources {
@@ -83,15 +88,15 @@ fn set_to_sum(draft: &mut Draft<'_>, sources: &mut [(Draft<'_>, i64)]) -> Comman
         for (source, weight) in &mut *sources {
             source.copy(at, &mut page)?;
             if !is_zero(&page) {
-                let sums = sums.get_or_insert([0; PAGE_BYTES / COUNTER_BYTES]);
-                for (sum, counter) in sums.iter_mut().zip(page.as_chunks().0) {
-                    *sum = add_product(*sum, u32::from_le_bytes(*counter).into(), *weight)
-                        .ok_or(OVERFLOW)?;
+                let sums = sums.get_or_insert_with(|| vec![0; PAGE_BYTES / cell_bytes]);
+                for (sum, counter) in sums.iter_mut().zip(page.chunks_exact(cell_bytes)) {
+                    *sum = add_product(*sum, count_in(counter), *weight).ok_or(OVERFLOW)?;
                 }
             }
         }
-        for (sum, counter) in sums.iter().flatten().zip(page.as_chunks_mut().0) {
-            *counter = u32::try_from(*sum).or(Err(OVERFLOW))?.to_le_bytes();
+        for (sum, counter) in sums.iter().flatten().zip(page.chunks_exact_mut(cell_bytes)) {
+            let sum = u64::try_from(*sum).ok().filter(|it| *it <= max_count(grid));
+            counter.copy_from_slice(&sum.ok_or(OVERFLOW)?.to_le_bytes()[..cell_bytes]);
         }
         draft.write(at, &page)?;
     }

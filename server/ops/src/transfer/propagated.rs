@@ -1,6 +1,8 @@
 //! Corrects the commands that Redis sends to replicas or writes to an append-only file, so that they have the effect here that they had
 //! on the primary.
 
+use commands::expiry::MAX_ELEMENT_EXPIRY_MS;
+use commands::number::parse_i64;
 use commands::stream::drop_propagated_limit;
 use commands::suggestions::adds_zero_score;
 use resp::Arguments;
@@ -13,6 +15,8 @@ const AFTER_REDIS_8_8: u32 = 80_900;
 pub(super) fn correct(args: &mut Arguments<'_>, module: Option<JsonModule>) {
     drop_propagated_limit(args);
     drop_top_k_seed(args);
+    use_strings_for_bitmaps(args);
+    bound_field_expiry(args);
     if module.is_none_or(|it| it.version >= AFTER_REDIS_8_8) {
         move_appended_timestamp(args);
     } else if adds_zero_score(args) {
@@ -35,6 +39,37 @@ fn drop_top_k_seed(args: &mut Arguments<'_>) {
         return;
     };
     args.remove(2);
+}
+
+/// Redis 8.12 replicates its choice of a compressed bitmap with two internal commands. Such a bitmap is a string here.
+fn use_strings_for_bitmaps(args: &mut Arguments<'_>) {
+    match &mut args[..] {
+        [name, ..] if name.eq_ignore_ascii_case(b"BITROAROP") => *name = b"BITOP",
+        // It only creates a missing key.
+        [name, _key] if name.eq_ignore_ascii_case(b"BITCONVERT") => {
+            *name = b"APPEND";
+            args.push(b"");
+        }
+        _ => {}
+    }
+}
+
+/// Valkey lets a field expire later than Redis and TinyKV do. Such a field expires in the year 4188 here.
+pub(super) fn bound_field_expiry(args: &mut [&[u8]]) {
+    let is = |at: usize, word: &[u8]| args.get(at).is_some_and(|it| it.eq_ignore_ascii_case(word));
+    let at = if is(0, b"HPEXPIREAT") {
+        Some(2)
+    } else if is(0, b"HSETEX") {
+        let mut options = (2..args.len()).take_while(|at| !is(*at, b"FIELDS"));
+        options.find(|at| is(*at, b"PXAT")).map(|at| at + 1)
+    } else {
+        None
+    };
+    if let Some(time) = at.and_then(|at| args.get_mut(at))
+        && parse_i64(time) > Some(MAX_ELEMENT_EXPIRY_MS)
+    {
+        *time = b"70000000000000";
+    }
 }
 
 /// Redis 8.10 appends the time to an increment that has none. After LABELS, a new series would take it for one more label.
@@ -78,6 +113,28 @@ mod tests {
             }
         }
         assert_eq!(corrected(appended, Some(JsonModule::REDIS_8_8)), appended);
+    }
+
+    #[test]
+    fn bitmaps_become_strings_and_distant_expiries_are_bounded() {
+        for (sent, executed) in [
+            ("BITCONVERT k", "APPEND k "),
+            ("bitroarop NOT d k", "BITOP NOT d k"),
+            (
+                "HPEXPIREAT k 9000000000000000 FIELDS 1 f",
+                "HPEXPIREAT k 70000000000000 FIELDS 1 f",
+            ),
+            (
+                "HSETEX k FNX PXAT 9000000000000000 FIELDS 1 f v",
+                "HSETEX k FNX PXAT 70000000000000 FIELDS 1 f v",
+            ),
+            (
+                "HSETEX k FIELDS 1 PXAT 9000000000000000",
+                "HSETEX k FIELDS 1 PXAT 9000000000000000",
+            ),
+        ] {
+            assert_eq!(corrected(sent, None), executed);
+        }
     }
 
     #[test]

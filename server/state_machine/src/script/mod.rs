@@ -296,7 +296,7 @@ impl RunContext {
             }));
         };
         let spec = &call.command.spec;
-        if !spec.accepts(args.len()) {
+        if !spec.accepts(args.len()) || call.command.level_of_arity(args.len()) > self.level {
             return Err(wrong_number);
         }
         if spec.flags.has(Flags::NOSCRIPT) {

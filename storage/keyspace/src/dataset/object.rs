@@ -208,11 +208,11 @@ impl<'a> Object<'a> {
         Some(C::seen(value, self.now_ms, self.order))
     }
 
-    /// When the first field of a hash expires, and when the last one does if all do.
+    /// When the first element of a hash or set expires, and when the last one does if all do.
     #[inline]
     pub(super) fn field_expiries_ms(&self) -> (Option<u64>, Option<u64>) {
         match &self.source {
-            ObjectSource::Memory(entry) => entry.expiring_hash().map_or((None, None), |hash| {
+            ObjectSource::Memory(entry) => entry.expiring_fields().map_or((None, None), |hash| {
                 let next = hash.next_expiry_ms();
                 (next, next.and_then(|_| hash.last_expiry_ms()))
             }),

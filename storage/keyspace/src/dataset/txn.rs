@@ -89,6 +89,8 @@ pub struct Txn<'a> {
     term: u64,
     now_ms: u64,
     expiry_ms: u64,
+    /// The present access to a cold key has removed its share of expired fields, and must load the key after all.
+    has_removed_fields: bool,
     /// See [`Self::skew_ms`].
     skew_ms: u64,
     /// Whether expired keys and fields stay visible: see [`Self::suspend_expiry`].
@@ -145,6 +147,7 @@ impl<'a> Txn<'a> {
             term: 0,
             now_ms,
             expiry_ms: now_ms,
+            has_removed_fields: false,
             skew_ms: 0,
             suspends_expiry: false,
             json_module: None,
@@ -531,7 +534,7 @@ impl<'a> Txn<'a> {
             self.note_expired(db, key);
             return Ok(false);
         }
-        if is_expired(fields, self.expiry_ms) {
+        if is_expired(fields, self.expiry_ms) && !std::mem::take(&mut self.has_removed_fields) {
             let removed = self.remove_fields(db, at, key, fields::EXPIRED_FIELDS_PER_WRITE)?;
             return Ok(removed.is_some());
         }
@@ -572,21 +575,12 @@ impl<'a> Txn<'a> {
         let expired = self.dataset.place(self.logical(db), key);
         self.dataset.observers.note_touch(expired);
         self.note(db, "expired", key);
-        self.note_removal(db, key, None);
+        self.note_removal(db, key);
     }
 
-    /// Notes that the server has removed a key, or these `fields` of a hash.
-    fn note_removal(&mut self, db: PhysicalDb, key: &[u8], fields: Option<Vec<Vec<u8>>>) {
-        match fields {
-            None => self.note_side_effect(self.logical(db), || vec![b"DEL".into(), key.into()]),
-            Some(fields) if fields.is_empty() => {}
-            Some(fields) => self.note_side_effect(self.logical(db), || {
-                [b"HDEL".into(), key.into()]
-                    .into_iter()
-                    .chain(fields)
-                    .collect()
-            }),
-        }
+    /// Notes that the server has removed a key.
+    fn note_removal(&mut self, db: PhysicalDb, key: &[u8]) {
+        self.note_side_effect(self.logical(db), || vec![b"DEL".into(), key.into()]);
     }
 
     fn note_side_effect(&mut self, db: DbIndex, args: impl FnOnce() -> Vec<Vec<u8>>) {

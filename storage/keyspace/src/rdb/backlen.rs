@@ -51,7 +51,9 @@ pub(super) fn widen_value(encoded: &[u8]) -> Option<Vec<u8>> {
     let input = &mut input;
     let count = match kind {
         codec::HASH_LISTPACK | codec::ZSET_LISTPACK | codec::SET_LISTPACK => 1,
-        codec::HASH_LISTPACK_EX => input.split_off(..size_of::<u64>()).map(|_| 1)?,
+        codec::HASH_LISTPACK_EX | codec::SET_LISTPACK_EX => {
+            input.split_off(..size_of::<u64>()).map(|_| 1)?
+        }
         codec::LIST_QUICKLIST_2 => string::read_length(input)?,
         _ if stream::is_one(kind) => string::read_length(input)?,
         _ => return None,

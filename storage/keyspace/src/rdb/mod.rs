@@ -5,6 +5,7 @@
 //! representation is the same. Whole files are in [`mod@file`].
 
 mod backlen;
+mod bitmap;
 mod compact;
 pub mod file;
 mod newer;
@@ -14,8 +15,12 @@ mod value;
 #[cfg(test)]
 mod newer_tests;
 
+use std::ops::RangeInclusive;
+
 use crc::{CRC_64_REDIS, Crc, Table};
-use storage::level::{self, FUTURE_PAYLOADS, Level, NEWER_PAYLOADS, REDIS_8, REDIS_8_10};
+use storage::level::{
+    self, FUTURE_PAYLOADS, Level, NEWER_PAYLOADS, REDIS_8, REDIS_8_10, REDIS_8_12,
+};
 
 use crate::dataset::Object;
 use crate::types::codec::module::ModuleReader;
@@ -24,6 +29,7 @@ use crate::types::stream::{self, StreamRef};
 use crate::types::{Kind, ModuleType, read_valkey_hash};
 
 pub use crate::types::codec::{Dialect, ExpiringField};
+pub use bitmap::Bitmap;
 pub use file::size::{Size, size, size_at};
 pub use newer::NewerFeature;
 pub use payload::{dump_as, dump_to, encoded_bytes};
@@ -40,6 +46,9 @@ const REDIS_VERSION_MAX: u16 = 15;
 /// Newer versions are read up to this one, as far as their types are known: Redis and Valkey give each new encoding a new type.
 const FUTURE_VERSION_MAX: u16 = 999;
 
+/// The types that Redis 8.12 has added.
+const OF_REDIS_8_12: RangeInclusive<u8> = codec::BITMAP..=codec::SET_METADATA;
+
 const FOOTER_BYTES: usize = 10;
 const CHECKSUM_BYTES: usize = 8;
 
@@ -55,6 +64,9 @@ pub enum PayloadError {
     /// The value needs a feature of a newer server.
     #[error("ERR Bad data format: TinyKV does not support {0}")]
     Newer(NewerFeature),
+    /// The same for a feature that waits for its level. All members must give a script this text.
+    #[error("ERR Bad data format: TinyKV does not support the {0} of Redis 8.12")]
+    BelowLevel(&'static str),
     /// It holds something other than libraries of functions.
     #[error("ERR given type is not a function")]
     NoFunction,
@@ -138,7 +150,10 @@ pub fn longest_string(payload: &[u8]) -> usize {
 /// The level that the type of a payload's value needs.
 pub fn level_of(payload: &[u8]) -> Level {
     match payload.first() {
-        Some(&codec::MODULE) => module_kind_of(payload).map_or(level::REDIS_8, Kind::level),
+        Some(&codec::MODULE) => (module_kind_of(payload).map(Kind::level))
+            .max(module_type_of(payload).map(ModuleType::level))
+            .unwrap_or(level::REDIS_8),
+        Some(code) if OF_REDIS_8_12.contains(code) => REDIS_8_12,
         Some(&codec::ARRAY) => Kind::Array.level(),
         Some(&kind) if compact::has_names(kind) => REDIS_8_10,
         _ => level::FIRST,
@@ -167,7 +182,13 @@ pub fn restore(payload: &[u8], level: Level) -> Result<Value, PayloadError> {
         return value.ok_or(PayloadError::Format);
     }
     let &kind = encoded.first().ok_or(PayloadError::Format)?;
-    if let Some(feature) = NewerFeature::of_code(version, kind) {
+    if level < REDIS_8_12 && is_of_redis_8_12(version, kind) {
+        return Err(PayloadError::BelowLevel(match kind {
+            codec::BITMAP => "compressed bitmaps",
+            _ => "expiring set members",
+        }));
+    }
+    if let Some(feature) = NewerFeature::of_value(version, encoded) {
         return Err(PayloadError::Newer(feature));
     }
     let widened = backlen::widen_value(encoded);
@@ -189,8 +210,20 @@ fn decode(version: u16, mut input: &[u8], level: Level) -> Option<Value> {
         {
             compact::read(kind, input).map(Value::Hash)
         }
+        _ if level >= REDIS_8_12 && is_of_redis_8_12(version, kind) => {
+            Value::read_of_8_12(kind, input).filter(|value| !value.is_vacant())
+        }
         _ => Value::read(kind, input, level).filter(|value| !value.is_vacant()),
     }
+}
+
+/// Whether a type in a file or payload of this version is one that Redis 8.12 has added.
+fn is_of_redis_8_12(version: u16, kind: u8) -> bool {
+    let since = match kind {
+        codec::BITMAP => codec::WITH_BITMAPS,
+        _ => codec::WITH_EXPIRING_MEMBERS,
+    };
+    OF_REDIS_8_12.contains(&kind) && (since..VALKEY_VERSION).contains(&version)
 }
 
 /// Whether a payload comes from a server that may have types which are not known here.
@@ -455,6 +488,7 @@ mod tests {
                 Some(Value::String(value)) => value.len(),
                 Some(Value::List(elements) | Value::Set(elements)) => elements.len(),
                 Some(Value::ZSet(members)) => members.len(),
+                Some(Value::ExpiringSet(_) | Value::Bitmap(_)) => unreachable!("they have their own reader"),
                 Some(Value::Hash(fields)) => fields.len(),
                 Some(Value::Stream(log)) => log.view().len(),
                 Some(Value::Json(root)) => root.json().bytes(),

@@ -4,25 +4,16 @@
 
 use std::fmt;
 
-use super::FOOTER_BYTES;
-use crate::types::codec::VALKEY_VERSION;
-
-/// The first RDB version with compressed bitmaps. Some builds of Redis 8.10 use their number for another type.
-const WITH_BITMAPS: u16 = 16;
-/// The RDB version of Redis 8.12.
-const REDIS_8_12: u16 = 17;
+use super::{FOOTER_BYTES, bitmap, is_of_redis_8_12};
+use crate::types::codec::{self, VALKEY_VERSION, WITH_BITMAPS};
 
 /// A feature of a newer server, whose data TinyKV cannot store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NewerFeature {
-    /// Redis's type `bitmap`.
-    CompressedBitmaps,
+    /// Values of Redis's type `bitmap` that are longer than any string.
+    LongBitmaps,
     /// Redis's protection of a key from eviction.
     Bless,
-    /// Members of a Redis set that have an expiry time.
-    ExpiringMembers,
-    /// Redis's Count-Min sketches, whose RDB encoding has a counter size since 8.12.
-    CountMinSketches,
     /// Redis's JSON writes that create the missing objects on their path.
     JsonPathCreation,
     /// Valkey's type `pathhash`.
@@ -41,11 +32,18 @@ impl NewerFeature {
             (VALKEY_VERSION.., 23) => Self::PathHashes,
             (VALKEY_VERSION.., 242) => Self::ForklessSync,
             (VALKEY_VERSION.., _) => return None,
-            (WITH_BITMAPS.., 33) => Self::CompressedBitmaps,
             (WITH_BITMAPS.., 241) => Self::Bless,
-            (REDIS_8_12.., 34 | 35) => Self::ExpiringMembers,
             _ => return None,
         })
+    }
+
+    /// The feature of a type and its value.
+    pub(super) fn of_value(version: u16, encoded: &[u8]) -> Option<Self> {
+        let (&code, value) = encoded.split_first()?;
+        match code == codec::BITMAP && is_of_redis_8_12(version, code) {
+            true => bitmap::is_too_long(value).then_some(Self::LongBitmaps),
+            false => Self::of_code(version, code),
+        }
     }
 
     /// The feature that a command writes or needs. For RESTORE, that is the feature of its payload.
@@ -54,7 +52,7 @@ impl NewerFeature {
             [name, _, _, payload, ..] if name.eq_ignore_ascii_case(b"RESTORE") => {
                 let footer = payload.last_chunk::<FOOTER_BYTES>()?;
                 let version = u16::from_le_bytes(*footer.first_chunk()?);
-                Self::of_code(version, *payload.first()?)
+                Self::of_value(version, payload)
             }
             [name, ..] => WRITES
                 .iter()
@@ -70,28 +68,14 @@ impl NewerFeature {
 
     /// The feature of a reply to TYPE from Redis 8.12 or Valkey 9.2.
     pub fn of_type(name: &str) -> Option<Self> {
-        match name {
-            "bitmap" => Some(Self::CompressedBitmaps),
-            "CMSk-TYPE" => Some(Self::CountMinSketches),
-            "pathhash" => Some(Self::PathHashes),
-            _ => None,
-        }
+        (name == "pathhash").then_some(Self::PathHashes)
     }
 
     /// What to do on the other server, so that its data can be migrated. A sentence without its full stop.
     pub fn advice(self) -> &'static str {
         match self {
-            Self::CompressedBitmaps => {
-                "Set bitmap-default-roaring no on that server, and store the keys of the type bitmap as strings"
-            }
+            Self::LongBitmaps => "Split these bitmaps into several keys on that server",
             Self::Bless => "Send BLESS CLEAR with NO-EVICT for each blessed key on that server",
-            Self::ExpiringMembers => {
-                "On that server, send SPERSIST for the members and then SUNIONSTORE key key, which also removes the key's own expiry time. \
-                 Or store such sets as hashes, whose fields can expire"
-            }
-            Self::CountMinSketches => {
-                "Delete the keys of the type CMSk-TYPE on that server, or skip them with import-skip-unreadable yes"
-            }
             Self::JsonPathCreation => {
                 "Set json-auto-create-deep-paths no on that server, once its clients create each object before they write into it. \
                  The setting changes only with a restart"
@@ -113,22 +97,7 @@ impl NewerFeature {
 
 /// The commands that write the data of each feature.
 const WRITES: &[(NewerFeature, &[&str])] = &[
-    (
-        NewerFeature::CompressedBitmaps,
-        &["BITCONVERT", "BITROAROP"],
-    ),
     (NewerFeature::Bless, &["BLESS"]),
-    (
-        NewerFeature::ExpiringMembers,
-        &[
-            "SADDEX",
-            "SEXPIRE",
-            "SEXPIREAT",
-            "SPEXPIRE",
-            "SPEXPIREAT",
-            "SPERSIST",
-        ],
-    ),
     (
         NewerFeature::PathHashes,
         &["PHSET", "PHMSET", "PHDEL", "PHPATHDEL"],
@@ -138,10 +107,8 @@ const WRITES: &[(NewerFeature, &[&str])] = &[
 impl fmt::Display for NewerFeature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::CompressedBitmaps => "the compressed bitmaps of Redis 8.12",
+            Self::LongBitmaps => "bitmaps that are longer than 512 MB",
             Self::Bless => "the blessed keys (BLESS) of Redis 8.12",
-            Self::ExpiringMembers => "the expiring set members of Redis 8.12",
-            Self::CountMinSketches => "the Count-Min sketches of Redis 8.12",
             Self::JsonPathCreation => "the automatic creation of JSON paths of Redis 8.12",
             Self::PathHashes => "the path hashes of Valkey 9.2",
             Self::ForklessSync => "the forkless full sync of Valkey 9.2",

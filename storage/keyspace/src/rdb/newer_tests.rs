@@ -374,12 +374,9 @@ fn listpacks_with_narrow_backlens_are_read() {
 
 #[test]
 fn features_of_newer_servers_are_named() {
-    use NewerFeature::{Bless, CompressedBitmaps, ExpiringMembers, PathHashes};
+    use NewerFeature::{Bless, PathHashes};
     for (head, version, code, feature) in [
-        ("REDIS0017", 17, &[33][..], CompressedBitmaps),
-        ("REDIS0017", 17, &[34], ExpiringMembers),
-        ("REDIS0017", 17, &[35], ExpiringMembers),
-        ("REDIS0017", 17, &[241, codec::STRING], Bless),
+        ("REDIS0017", 17, &[241, codec::STRING][..], Bless),
         ("VALKEY081", 81, &[23], PathHashes),
     ] {
         let error = error_of(&file(head, &[[code, b"\x01k\x01v"].concat()]));
@@ -404,6 +401,80 @@ fn features_of_newer_servers_are_named() {
     ] {
         let found = error_of(&file(head, &[vec![code, 1, b'k', 1, b'v']]));
         assert!(found.contains(error), "{found}");
+    }
+}
+
+/// A compressed bitmap of `len` bytes with these ones.
+fn bitmap(len: usize, ones: &roaring::RoaringBitmap) -> Vec<u8> {
+    let mut portable = [&1_u64.to_le_bytes()[..], &[0; 4]].concat();
+    ones.serialize_into(&mut portable).unwrap();
+    let mut encoded = vec![codec::BITMAP];
+    string::write_length(&mut encoded, len);
+    string::write(&mut encoded, &portable);
+    encoded
+}
+
+#[test]
+fn a_compressed_bitmap_stays_small_until_it_is_stored() {
+    let ones = [1, 9, 40_000, u32::MAX].into();
+    let Ok(Value::Bitmap(read)) = restore(&payload(&bitmap(512 << 20, &ones), 17), NEWEST) else {
+        panic!("it is valid");
+    };
+    let stretches = Vec::from_iter(
+        read.stretches()
+            .map(|(at, bytes)| (at + bytes.len(), bytes.last().copied())),
+    );
+    assert_eq!(
+        stretches,
+        [(2, Some(0x40)), (5001, Some(0x80)), (512 << 20, Some(1))]
+    );
+    assert_eq!(read.stored_bytes(), 3 * 4096);
+
+    let too_long = bitmap((512 << 20) + 1, &ones);
+    let feature = NewerFeature::LongBitmaps;
+    assert_eq!(
+        restore(&payload(&too_long, 17), NEWEST),
+        Err(PayloadError::Newer(feature))
+    );
+    assert!(error_of(&file("REDIS0017", &[record(&too_long)])).contains(&feature.explain()));
+    for (encoded, version) in [(bitmap(5000, &ones), 17), (bitmap(512 << 20, &ones), 15)] {
+        assert_eq!(
+            restore(&payload(&encoded, version), NEWEST),
+            Err(PayloadError::Format)
+        );
+    }
+}
+
+#[test]
+fn damaged_values_of_redis_8_12_are_refused_or_valid() {
+    let mut ones = roaring::RoaringBitmap::from_iter((0..20_000).step_by(3).chain([70_000]));
+    ones.insert_range(140_000..150_000);
+    ones.optimize();
+    let members = [
+        &[codec::SET_METADATA][..],
+        &9_u64.to_le_bytes(),
+        b"\x02\x01\x01a\x00\x01b",
+    ]
+    .concat();
+    let expected = vec![(b"a".to_vec(), Some(9)), (b"b".to_vec(), None)];
+    assert_eq!(
+        restore(&payload(&members, 17), NEWEST),
+        Ok(Value::ExpiringSet(expected))
+    );
+    for good in [bitmap(20_000, &ones), members] {
+        for (at, flipped) in
+            (1..good.len().min(80)).flat_map(|at| [1, 0x10, 0xff].map(|it| (at, it)))
+        {
+            let mut damaged = good.clone();
+            damaged[at] ^= flipped;
+            if let Ok(Value::Bitmap(read)) = restore(&payload(&damaged, 17), NEWEST) {
+                assert!(
+                    read.stretches()
+                        .all(|(at, bytes)| at + bytes.len() <= read.len)
+                );
+            }
+            assert!(restore(&payload(&good[..at], 17), NEWEST).is_err());
+        }
     }
 }
 

@@ -3,14 +3,15 @@
 use storage::Result;
 use storage::level::Level;
 
+use super::Bitmap;
 use crate::dataset::{Expiry, Txn};
 use crate::types::bloom::WholeBloom;
-use crate::types::codec::ExpiringField;
+use crate::types::codec::{self, ExpiringField, ExpiringMember};
 use crate::types::json::JsonValue;
 use crate::types::paged::WholePages;
 use crate::types::stream::StreamLog;
 use crate::types::suggestions::DecodedSuggestion;
-use crate::types::{self, Collection, End, collected};
+use crate::types::{self, Collection, End, Expiring, collected, read_expiring_set};
 
 /// A value out of a payload. Elements of collections in the order of the payload; sets, sorted sets and hashes have no member
 /// or field twice.
@@ -22,6 +23,10 @@ pub enum Value {
     List(Vec<Vec<u8>>),
     /// A set's members.
     Set(Vec<Vec<u8>>),
+    /// A set's members, of which some may expire.
+    ExpiringSet(Vec<ExpiringMember>),
+    /// A string that Redis keeps as a compressed bitmap.
+    Bitmap(Bitmap),
     /// A sorted set's members and scores, none of them NaN.
     ZSet(Vec<(Vec<u8>, f64)>),
     /// A hash's fields.
@@ -64,16 +69,26 @@ macro_rules! decoders {
 collected!(decoders);
 
 impl Value {
+    /// Decodes a value of a type that Redis 8.12 has added.
+    pub(super) fn read_of_8_12(code: u8, mut input: &[u8]) -> Option<Self> {
+        match code {
+            codec::BITMAP => Bitmap::read(input).map(Self::Bitmap),
+            _ => read_expiring_set(code, &mut input).map(Self::ExpiringSet),
+        }
+    }
+
     /// Whether it is a collection without elements, which no key can hold. A stream may be empty.
     pub fn is_vacant(&self) -> bool {
         match self {
             Self::String(_)
+            | Self::Bitmap(_)
             | Self::Stream(_)
             | Self::Json(_)
             | Self::Bloom(_)
             | Self::Suggestions(_) => false,
             Self::Paged(whole) => whole.value.pages().header().is_empty(),
             Self::List(elements) | Self::Set(elements) => elements.is_empty(),
+            Self::ExpiringSet(members) => members.is_empty(),
             Self::ZSet(members) => members.is_empty(),
             Self::Hash(fields) => fields.is_empty(),
         }
@@ -100,6 +115,23 @@ impl Value {
                     set.insert(member, edit);
                 }
             })?,
+            Self::ExpiringSet(members) => txn.edit_set(key, |set, edit| {
+                for (member, expire_at_ms) in members {
+                    set.insert(member, edit);
+                    if expire_at_ms.is_some() {
+                        set.set_expiry(member, *expire_at_ms, edit);
+                    }
+                }
+            })?,
+            Self::Bitmap(bitmap) => {
+                txn.set_raw(key, b"", Expiry::Clear)?;
+                txn.edit_string(key, |string, edit| {
+                    string.grow(bitmap.len, edit);
+                    for (at, bytes) in bitmap.stretches() {
+                        string.write(at, &bytes, edit);
+                    }
+                })?;
+            }
             Self::ZSet(members) => txn.edit_zset(key, |zset, edit| {
                 // Choose the encoding first, as Redis does: a flat sorted set on the way would lose the sign of a zero.
                 let longest = members.iter().map(|(member, _)| member.len()).max();

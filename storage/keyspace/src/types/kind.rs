@@ -140,6 +140,8 @@ pub enum Encoding {
     Listpack,
     /// A flat hash of which some fields expire.
     ListpackEx,
+    /// A flat set of which some members expire.
+    SetListpackEx,
     /// A flat set of numbers.
     Intset,
     /// A large set or hash.
@@ -167,7 +169,7 @@ impl Encoding {
             Self::Int => "int",
             Self::Embstr => "embstr",
             Self::Listpack => "listpack",
-            Self::ListpackEx => "listpackex",
+            Self::ListpackEx | Self::SetListpackEx => "listpackex",
             Self::Intset => "intset",
             Self::Hashtable => "hashtable",
             Self::Skiplist => "skiplist",
@@ -201,7 +203,7 @@ impl Encoding {
     pub(crate) fn is_flat(self) -> bool {
         match self {
             Self::Raw | Self::Int | Self::Embstr => true,
-            Self::Listpack | Self::ListpackEx | Self::Intset => true,
+            Self::Listpack | Self::ListpackEx | Self::SetListpackEx | Self::Intset => true,
             Self::Chunks | Self::Blocks => false,
             Self::Hashtable | Self::Skiplist | Self::Quicklist | Self::Stream => false,
         }
@@ -214,7 +216,7 @@ impl Encoding {
             Self::Raw | Self::Listpack => 0,
             Self::Int | Self::Intset | Self::ListpackEx => 1,
             Self::Embstr | Self::Hashtable | Self::Skiplist | Self::Quicklist | Self::Stream => 2,
-            Self::Chunks | Self::Blocks => 3,
+            Self::Chunks | Self::Blocks | Self::SetListpackEx => 3,
         }
     }
 
@@ -229,6 +231,7 @@ impl Encoding {
             (Kind::List | Kind::Set | Kind::ZSet | Kind::Hash, 0) => Self::Listpack,
             (Kind::Set, 1) => Self::Intset,
             (Kind::Hash, 1) => Self::ListpackEx,
+            (Kind::Set, 3) => Self::SetListpackEx,
             (Kind::Set | Kind::Hash, 2) => Self::Hashtable,
             (Kind::ZSet, 2) => Self::Skiplist,
             (Kind::List, 2) => Self::Quicklist,
@@ -332,7 +335,7 @@ mod tests {
                 encodings += 1;
             }
         }
-        assert_eq!(encodings, 27);
+        assert_eq!(encodings, 28);
     }
 
     #[test]

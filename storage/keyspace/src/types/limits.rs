@@ -49,6 +49,8 @@ pub struct Limits {
     pub stream_has_turns: bool,
     /// A trim removes a node that it leaves without entries. Redis 8 refuses a payload with such a node.
     pub stream_drops_empty_nodes: bool,
+    /// A trim with ACKED may go on after the node in which a plain trim would end.
+    pub stream_trims_past_pending: bool,
     /// The table of a shrinking collection merges its segments. That changes [`super::table::Cursors::BySegment`].
     pub tables_merge: bool,
     /// Whether the entry follows the rules of [`storage::level::BACKLOGS`].
@@ -79,6 +81,7 @@ impl Default for Limits {
             string_max_edited_bytes: 16 << 10,
             stream_has_turns: true,
             stream_drops_empty_nodes: true,
+            stream_trims_past_pending: true,
             tables_merge: true,
             serves_backlogs: true,
         }

@@ -13,7 +13,7 @@
 //! | [`listpack`], `intset` | the flat representations |
 //! | [`table`] | entries by keyed hash, in order of hashes |
 //! | `arena`, `element_table` | the elements of a large set, hash or sorted set: their bytes, and their table |
-//! | `multiset` | the order of expiries |
+//! | `expiring`, `multiset` | elements that expire; the order of their expiries |
 //! | `edit` | the context of a change, which also collects its records |
 //! | `changes`, `span` | the records by which two states of a large collection differ; a range of its records |
 //! | `size` | what a collection's own record says about its size |
@@ -36,6 +36,7 @@ pub mod codec;
 mod drawn;
 mod edit;
 mod element_table;
+mod expiring;
 mod hash;
 mod hasher;
 mod intset;
@@ -73,6 +74,7 @@ pub use edit::Edit;
 pub(crate) use edit::{Discard, Records};
 #[cfg(test)]
 pub(crate) use edit::{Follower, TestRecorder};
+pub use expiring::Expiring;
 pub use hash::{Hash, HashRef, HashTable};
 pub(crate) use hash::{
     expiries_of_meta, expiry_bounds_of_meta, read_valkey_hash, record_without_value,
@@ -88,6 +90,7 @@ pub(crate) use multiset::Multiset;
 pub use murmur::murmur64a;
 pub use quicklist::QuickList;
 pub(crate) use quicklist::{AbsentRun, JOINED_MAX_BYTES, ListEnds};
+pub(crate) use set::read_expiring_set;
 pub use set::{Set, SetRef, SetTable};
 pub(crate) use size::Size;
 pub(crate) use span::KeySpan;

@@ -1,6 +1,7 @@
 //! Cold keys and their fields are found as soon as they expire, without a checkpoint and without a sweep.
 
 use keyspace::dataset::{Expiry, KeyNeed, SweepCursor, Txn};
+use keyspace::types::Expiring;
 use storage::ids::DbIndex;
 use storage::proto::command::ExpiredKey;
 
@@ -106,7 +107,7 @@ fn an_expiry_follows_a_cold_collection_to_a_key_that_the_disk_does_not_have() {
         bench.entry(0, |txn| expire_key(txn, Some(DUE_MS)));
         let moved = bench.entry(0, |txn| match to {
             (0, key) => txn.rename(b"hash", key.as_bytes()),
-            (db, _) => txn.move_to(b"hash", DbIndex(db)),
+            (db, _) => txn.move_to(b"hash", DbIndex(db), false),
         });
         assert!(moved.unwrap());
         assert_on_time(bench, to, false);

@@ -59,7 +59,7 @@ fn random_command(txn: &mut Txn<'_>, kind: u8, mut seed: u64) {
     txn.select(DbIndex(below(2) as u8));
     match below(10) {
         0 | 1 => drop(txn.copy(&from, &to, to_db).unwrap()),
-        2 | 3 => drop(txn.move_to(&from, to_db).unwrap()),
+        2 | 3 => drop(txn.move_to(&from, to_db, false).unwrap()),
         4 => drop(txn.rename(&from, &to).unwrap()),
         _ => change(txn, &from, below(20), below(1000)),
     }
@@ -115,7 +115,7 @@ fn a_collection_on_disk_is_neither_loaded_nor_written_by_the_command() {
     bench.reopen();
     bench.entry(0, |txn| {
         assert!(txn.rename(b"zset", b"renamed").unwrap());
-        assert!(txn.move_to(b"renamed", DbIndex(1)).unwrap());
+        assert!(txn.move_to(b"renamed", DbIndex(1), false).unwrap());
         txn.flush_db();
     });
     assert_eq!(bench.scan_all(1, 10), [b"renamed"]);

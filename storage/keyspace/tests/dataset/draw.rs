@@ -2,7 +2,7 @@
 
 use keyspace::dataset::{KeyNeed, Selection, Txn};
 use keyspace::types::table::TableOrder;
-use keyspace::types::{Drawn, Kind};
+use keyspace::types::{Drawn, Expiring, Kind};
 use storage::random;
 
 use super::support::Bench;

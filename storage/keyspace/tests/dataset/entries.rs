@@ -124,7 +124,7 @@ fn run_on_key(txn: &mut Txn<'_>, command: &Command) {
                 let db = txn.db();
                 txn.copy(&key(kind, a), &key(kind, b), db).unwrap();
             }
-            Command::Move(k) => drop(txn.move_to(&key(kind, k), DbIndex(1)).unwrap()),
+            Command::Move(k) => drop(txn.move_to(&key(kind, k), DbIndex(1), false).unwrap()),
             _ => {}
         }
     }

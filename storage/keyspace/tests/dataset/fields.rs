@@ -1,7 +1,7 @@
 //! Fields of hashes that expire: found where they are, invisible at once, removed within limits.
 
 use keyspace::dataset::{Expiry, KeyNeed, SweepCursor};
-use keyspace::types::Encoding;
+use keyspace::types::{Encoding, Expiring};
 use storage::ids::DbIndex;
 use storage::proto::command::ExpiredKey;
 

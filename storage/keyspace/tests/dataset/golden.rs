@@ -219,7 +219,7 @@ impl Runner for Script {
             }
             "rename" => self.write(|txn| txn.rename(text(0), text(1))),
             "copy" => self.write(|txn| txn.copy(text(0), text(1), to_db)),
-            "move" => self.write(|txn| txn.move_to(text(0), to_db)),
+            "move" => self.write(|txn| txn.move_to(text(0), to_db, false)),
             "flush" => self.write(|txn| {
                 txn.flush_db();
                 Ok("")

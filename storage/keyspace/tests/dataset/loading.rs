@@ -2,7 +2,7 @@
 
 use keyspace::dataset::{CollectionLoad, ElementNames, KeyNeed, LoadOutcome, Selection, Txn};
 use keyspace::types::stream::IdRequest;
-use keyspace::types::{Change, Drawn, End};
+use keyspace::types::{Change, Drawn, End, Expiring};
 use storage::ids::DbIndex;
 use storage::random;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use keyspace::dataset::{Expiry, KeyNeed, LoadBatch};
-use keyspace::types::{Change, Edit, Encoding, Kind, Limits, StringValue};
+use keyspace::types::{Change, Edit, Encoding, Expiring, Kind, Limits, StringValue};
 use proptest::prelude::*;
 use storage::ids::DbIndex;
 
@@ -493,7 +493,7 @@ impl World {
         let now_ms = self.bench.now_ms;
         let moved = self
             .bench
-            .entry(db, |txn| txn.move_to(key, DbIndex(to_db)))
+            .entry(db, |txn| txn.move_to(key, DbIndex(to_db), false))
             .unwrap();
         if db == to_db {
             assert!(!moved);

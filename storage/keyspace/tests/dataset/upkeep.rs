@@ -1,6 +1,7 @@
 //! Background work is bounded in bytes, and rests when there is nothing to find.
 
 use keyspace::dataset::{CheckCursor, Chooser, EvictionPolicy, Expiry, SweepCursor, Victim};
+use keyspace::types::Expiring;
 use storage::ids::DbIndex;
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Move, ShardCommand, SlotRange};

@@ -36,7 +36,7 @@ fn change(txn: &mut Txn<'_>, way: u8, key: &[u8], other: &[u8]) -> storage::Resu
         3 => txn.rename(key, other).map(drop),
         4 => txn.copy(key, other, DbIndex(0)).map(drop),
         5 => txn.set_expiry(key, Some(u64::MAX)).map(drop),
-        6 => txn.move_to(key, DbIndex(1)).map(drop),
+        6 => txn.move_to(key, DbIndex(1), false).map(drop),
         7 => {
             txn.flush_db();
             Ok(())

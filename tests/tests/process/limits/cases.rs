@@ -26,6 +26,7 @@ const STRINGS: &[Case] = &[
         Works("SETBIT s 4294967295 1; SETRANGE s 0 HYLL; RPUSH l s"),
         Refused("GET s; MGET s; GETRANGE s 0 -1; SUBSTR s 0 -1; DUMP s; SORT l BY *"),
         Refused("GETDEL s; GETEX s; GETSET s v; SET s v GET; BITOP NOT d s"),
+        Refused("BITRANGEINTARRAY s 0 -1 ZEROS"),
         Refused("PFADD s a; PFCOUNT s; PFMERGE d s; PFDEBUG ENCODING s"),
         Refused("EVAL redis.call('del','x')~return~redis.call('get','s') 0"),
         Refused("BITFIELD s <10000|SET u8 1%99999 1 SET u8 2%99999 1 >"),
@@ -142,6 +143,7 @@ const REMOVALS: &[Case] = &[
         Refused(
             "ZPOPMIN z 399999; ZPOPMAX z 399999; ZMPOP 1 z MIN COUNT 399999; BZMPOP 0 1 z MAX COUNT 399999",
         ),
+        Refused("ZMOVE z d BYSCORE 1 1; BZMOVE z d MAX 0 COUNT 399999"),
         Refused("ZREMRANGEBYRANK z 1 -1; ZREMRANGEBYLEX z (a0 +"),
         Works("ZPOPMIN z 340000; ZREMRANGEBYSCORE z 1 1"),
     ],

@@ -4,13 +4,14 @@
 pub(super) const REASONS: &[(&str, &str)] = &[
     (
         "it stores its arguments, as SADD, HSET and MSET do",
-        "append msetex msetnx psetex setex setnx hmset hsetex hsetnx lpush lpushx rpushx lset zincrby bf.loadchunk xgroup|createconsumer
+        "append msetex msetnx psetex setex setnx hmset hsetex hsetnx saddex lpush lpushx rpushx lset zincrby bf.loadchunk xgroup|createconsumer
          xidmprecord ft.add ft.safeadd",
     ),
     (
         "each argument causes a small change, or a short reply",
         "decr decrby incrby incrbyfloat increx strlen getbit bitfield_ro hdel hexists hexpire hexpireat hexpiretime hincrby hincrbyfloat
          hlen hpersist hpexpire hpexpireat hpexpiretime hpttl hstrlen httl llen scard sismember smismember smove srem zcard zcount
+         sexpire sexpireat sexpiretime spersist spexpire spexpireat spexpiretime spttl sttl
          zlexcount zmscore zrank zrem zrevrank zscore xack xackdel xcfgset xdel xdelex xgroup|setid xlen xnack xsetid geodist geohash geopos
          bf.card bf.debug bf.exists bf.info bf.scandump dbsize exists expire expireat expiretime memory|usage object|encoding object|freq
          object|idletime object|refcount persist pexpire pexpireat pexpiretime pttl touch ttl type function|delete script|debug
@@ -32,7 +33,7 @@ pub(super) const REASONS: &[(&str, &str)] = &[
     ),
     (
         "it removes or moves stored elements, each once at most",
-        "hgetdel blmove blpop brpop brpoplpush lmove lrem ltrim rpoplpush bzpopmax bzpopmin xgroup|delconsumer xgroup|destroy xtrim",
+        "hgetdel blmove blpop brpop brpoplpush lmove lrem ltrim rpoplpush bzpopmax bzpopmin zmovemember xgroup|delconsumer xgroup|destroy xtrim",
     ),
     ("it compiles or runs a script as EVAL does", "evalsha evalsha_ro"),
     ("its reply is fixed", "himport|help xgroup|help xinfo|help memory|help object|help function|help script|help"),

@@ -209,12 +209,7 @@ fn a_write_of_a_newer_feature_stops_a_link_and_an_import() {
     let (primary, (node, dir)) = (Primary::start(), node());
     let copy = &mut node.client();
     for (write, named) in [
-        (commands("BITCONVERT k"), "compressed bitmaps of Redis 8.12"),
         (commands("bless set k no-evict"), "(BLESS) of Redis 8.12"),
-        (
-            commands("SPEXPIREAT k 9999999999999 MEMBERS 1 a"),
-            "expiring set members of Redis 8.12",
-        ),
         (
             commands("PHSET k p FIELDS 1 f v"),
             "path hashes of Valkey 9.2",
@@ -222,11 +217,6 @@ fn a_write_of_a_newer_feature_stops_a_link_and_an_import() {
         (
             restore("k", &payload(b"\x17\x01v", 81)),
             "path hashes of Valkey 9.2",
-        ),
-        (commands("MOVE k 1 REPLACE"), "MOVE with 3 arguments"),
-        (
-            commands("CMS.INITBYDIM k 9 2 CELL_SIZE 1"),
-            "CMS.INITBYDIM with 5 arguments",
         ),
         (commands("SETRANGE k"), "SETRANGE with 1 arguments"),
     ] {

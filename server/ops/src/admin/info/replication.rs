@@ -49,6 +49,11 @@ pub(super) fn write(facts: &Facts<'_>, text: &mut Text) {
                 facts.raft().applied_index.get(),
                 text,
             );
+            // A follower forgets a leader that has been silent for an election timeout.
+            text.field(
+                "master_last_io_seconds_ago",
+                if host.is_empty() { -1 } else { 0 },
+            );
             standing(facts.settings.replication.priority, true, text);
         }
         (None, None) => text.field("role", "master"),

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use commands::suggestions::add_on_any_version;
 use keyspace::dataset::Object;
 use keyspace::rdb::file::{FileKey, FilePart, FileReader};
-use keyspace::rdb::{self, ExpiringField, Value};
+use keyspace::rdb::{self, Bitmap, ExpiringField, Value};
 use keyspace::types::Kind;
 use keyspace::types::bloom::WholeBloom;
 use keyspace::types::json::ALTERED;
@@ -20,6 +20,8 @@ use node::region::batch;
 use node::services::imports::ImportTotals;
 use state_machine::framing;
 use storage::ids::DB_COUNT;
+
+use crate::transfer::propagated;
 use storage::level;
 use tokio::sync::mpsc;
 
@@ -375,6 +377,14 @@ impl ImportReader {
             Value::Set(members) => self.elements(&key.key, b"SADD", members, |args, member| {
                 args.push(member.clone());
             })?,
+            Value::ExpiringSet(members) => {
+                self.elements(&key.key, b"SADD", members, |args, (member, _)| {
+                    args.push(member.clone())
+                })?;
+                let expiries = members.iter().map(|(member, at_ms)| (member, *at_ms));
+                self.expiries(&key.key, [b"SPEXPIREAT", b"MEMBERS"], expiries)?;
+            }
+            Value::Bitmap(bitmap) => self.bitmap(&key.key, bitmap)?,
             Value::ZSet(members) => {
                 self.elements(&key.key, b"ZADD", members, |args, (member, score)| {
                     args.extend([score.to_string().into_bytes(), member.clone()]);
@@ -384,13 +394,8 @@ impl ImportReader {
                 self.elements(&key.key, b"HSET", fields, |args, (field, value, _)| {
                     args.extend([field.clone(), value.clone()]);
                 })?;
-                for (field, _, at_ms) in fields {
-                    if let Some(at_ms) = at_ms {
-                        let at_ms = at_ms.to_string().into_bytes();
-                        let args = [&at_ms[..], b"FIELDS", b"1", field];
-                        self.grow(&key.key, b"HPEXPIREAT", &args)?;
-                    }
-                }
+                let expiries = fields.iter().map(|(field, _, at_ms)| (field, *at_ms));
+                self.expiries(&key.key, [b"HPEXPIREAT", b"FIELDS"], expiries)?;
             }
         }
         // Last, or the key could expire half-way and its remaining elements live on.
@@ -398,6 +403,31 @@ impl ImportReader {
             self.grow(&key.key, b"PEXPIREAT", &[at_ms.to_string().as_bytes()])?;
         }
         Some(())
+    }
+
+    /// Gives the elements of a hash or set their expiries.
+    fn expiries<'e>(
+        &mut self,
+        key: &[u8],
+        [command, keyword]: [&[u8]; 2],
+        elements: impl Iterator<Item = (&'e Vec<u8>, Option<u64>)>,
+    ) -> Option<()> {
+        for (name, at_ms) in elements.filter_map(|(name, at_ms)| Some((name, at_ms?.to_string()))) {
+            let mut args = [command, key, at_ms.as_bytes(), keyword, b"1", name];
+            propagated::bound_field_expiry(&mut args);
+            self.grow(key, command, &args[2..])?;
+        }
+        Some(())
+    }
+
+    /// A compressed bitmap, as a string with gaps.
+    fn bitmap(&mut self, key: &[u8], bitmap: &Bitmap) -> Option<()> {
+        self.grow(key, b"SET", &[b""])?;
+        let end = bitmap.len.checked_sub(1).map(|last| (last, vec![0]));
+        let mut stretches = end.into_iter().chain(bitmap.stretches());
+        stretches.try_for_each(|(at, bytes)| {
+            self.grow(key, b"SETRANGE", &[at.to_string().as_bytes(), &bytes])
+        })
     }
 
     /// A large value that no commands build in steps.

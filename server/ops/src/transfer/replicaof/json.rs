@@ -33,7 +33,7 @@ pub(super) fn check_path_creation(
     server: &mut Outbound<'_>,
     module: Option<JsonModule>,
 ) -> anyhow::Result<()> {
-    if !module.is_some_and(JsonModule::can_create_paths) {
+    if !module.is_some_and(JsonModule::is_of_redis_8_12) {
         return Ok(());
     }
     let question = ["CONFIG", "GET", NewerFeature::JSON_PATH_CREATION];

@@ -14,8 +14,9 @@ use crate::dataset::format::record::{
 };
 use crate::types::table::{HashRange, LookupStage};
 use crate::types::{
-    self, Block, Collection, Draw, Edit, Elements, Encoding, Hash, KeyHasher, KeySpan, Kind, Large,
-    Limits, Missing, RecordChanges, Records, Size, collected, expiries_of_meta, split_key,
+    self, Block, Collection, Draw, Edit, Elements, Encoding, Hash, HashRef, KeyHasher, KeySpan,
+    Kind, Large, Limits, Missing, RecordChanges, Records, Set, Size, collected, expiries_of_meta,
+    split_key,
 };
 
 /// The memory of an *ordinary* collection, at most. Writing or copying all of it takes a few milliseconds.
@@ -244,6 +245,13 @@ impl LargeValue {
         Arc::try_unwrap(shared).unwrap_or_else(|shared| shared.duplicate())
     }
 
+    /// The fields of a hash, or the members of a set, if some may expire.
+    #[inline]
+    pub(crate) fn expiring_fields(&self) -> Option<HashRef<'_>> {
+        self.read::<Hash>()
+            .or_else(|| self.read::<Set>()?.as_fields())
+    }
+
     /// A reference for reading, if the collection has type `C`.
     #[inline]
     pub(crate) fn read<C: IsCollected>(&self) -> Option<C::Ref<'_>> {
@@ -356,12 +364,15 @@ impl Stored {
         Ok(meta)
     }
 
-    /// When the first field of a hash expires, and when the last one does if all do, according to the key's own record.
+    /// When the first element of a hash or set expires, and when the last one does if all do, according to the key's own record.
     pub(crate) fn field_expiries_ms(&self) -> (Option<u64>, Option<u64>) {
-        if self.encoding == Encoding::ListpackEx {
+        if matches!(
+            self.encoding,
+            Encoding::ListpackEx | Encoding::SetListpackEx
+        ) {
             let hash = Hash::flat_ref(self.encoding, &self.payload);
             (hash.next_expiry_ms(), hash.last_expiry_ms())
-        } else if (self.kind, self.encoding) == (Kind::Hash, Encoding::Hashtable) {
+        } else if self.encoding == Encoding::Hashtable {
             // A corrupt record is reported later, when the elements are read.
             self.meta().map_or((None, None), expiries_of_meta)
         } else {

@@ -75,6 +75,7 @@ impl Txn<'_> {
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
         self.limits.serves_backlogs = self.level() >= level::BACKLOGS;
+        self.limits.stream_trims_past_pending = self.level() >= level::REDIS_8_12;
         self.limits.tables_merge = self.level() >= level::REDIS_8;
         if self.level() < level::PARTIAL_CHANGES {
             self.limits.string_max_edited_bytes = usize::MAX;

@@ -1,6 +1,6 @@
-//! Removes expired fields of hashes.
+//! Removes expired fields of hashes, and expired members of sets. Both are called fields here.
 //!
-//! Like a key, a field is invisible once it expires, and an entry removes it later. Every write to a hash removes a limited number. The
+//! Like a key, a field is invisible once it expires, and an entry removes it later. Every write to its key removes a limited number. The
 //! leader also proposes removals, when a read or its expiry index finds expired fields.
 
 use storage::Result;
@@ -10,7 +10,7 @@ use super::parts::Part;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{PhysicalDb, Stored, elements_of};
 use crate::dataset::object::is_expired;
-use crate::types::{Edit, Hash, HashRef};
+use crate::types::{Edit, Expiring, Hash, HashRef, Kind, Set};
 
 /// The most expired fields that a write to a hash removes, so that the write itself is not delayed. The others stay invisible, and are
 /// found again.
@@ -20,6 +20,19 @@ pub(super) const EXPIRED_FIELDS_PER_WRITE: usize = 256;
 pub(super) const REMOVED_FIELDS: usize = 4096;
 
 impl Txn<'_> {
+    /// Changes the set at `key` if `kind` says so, and otherwise the hash.
+    pub fn edit_expiring<R>(
+        &mut self,
+        key: &[u8],
+        kind: Kind,
+        change: impl FnOnce(&mut dyn Expiring, &mut Edit<'_>) -> R,
+    ) -> Result<R> {
+        match kind {
+            Kind::Set => self.edit_set(key, |set, edit| change(set, edit)),
+            _ => self.edit_hash(key, |hash, edit| change(hash, edit)),
+        }
+    }
+
     /// Removes expired fields of the hash at `key`, and the hash itself if all have expired. Does nothing if no field is expired, or the
     /// key has another type by now. Once this entry has used up its limit, the fields are left to be found again.
     pub fn remove_expired_fields(&mut self, key: &[u8]) -> Result<()> {
@@ -83,17 +96,19 @@ impl Txn<'_> {
         let db = self.physical;
         self.capture_expiry(db, at, key)?;
         self.dataset.counters.expired_fields += elements_of(stored.meta()?);
-        self.note(db, "hexpired", key);
+        self.note(db, event(stored.kind), key);
         if self.dataset.observers.records_fields() {
             let all = self
                 .dataset
                 .expired_part(db, at.slot, stored, self.now_ms, usize::MAX)?;
-            let hash = all.as_ref().and_then(|(_, object)| object.read::<Hash>());
+            let hash = all
+                .as_ref()
+                .and_then(|(_, object)| object.expiring_fields());
             self.dataset.observers.name_fields(self.db, names(hash));
         }
         self.erase_cold(db, at, key, stored)?;
         self.note(db, "del", key);
-        self.note_removal(db, key, None);
+        self.note_removal(db, key);
         Ok(())
     }
 
@@ -120,16 +135,19 @@ impl Txn<'_> {
             )?,
             None => 0,
         };
+        let kind = stored.kind;
         let part = Part {
             stored,
             place,
             object,
             unread_bytes,
         };
-        self.note(db, "hexpired", key);
-        let remove = self.remover(limit);
-        let (removed, names) = self.edit_part(at, key, part, remove)?;
-        self.note_expired_fields(db, key, removed, names);
+        self.note(db, event(kind), key);
+        let (removed, names) = match kind {
+            Kind::Set => self.edit_part(at, key, part, self.remover::<Set>(limit))?,
+            _ => self.edit_part(at, key, part, self.remover::<Hash>(limit))?,
+        };
+        self.note_expired_fields(db, key, kind, removed, names);
         Ok(removed)
     }
 
@@ -143,12 +161,13 @@ impl Txn<'_> {
         limit: usize,
     ) -> Result<Option<usize>> {
         let entry = self.dataset.database(db).find(at, key);
-        let hash = entry.and_then(|entry| entry.expiring_hash());
+        let kind = entry.map_or(Kind::Hash, |entry| entry.kind());
+        let hash = entry.and_then(|entry| entry.expiring_fields());
         let last = hash.and_then(|hash| hash.last_expiry_ms());
         let fields = hash.map_or(0, |hash| hash.len());
         let is_over = is_expired(last, self.now_ms);
         let all = names(hash.filter(|_| is_over && self.dataset.observers.records_fields()));
-        self.note(db, "hexpired", key);
+        self.note(db, event(kind), key);
         if is_over {
             self.capture_expiry(db, at, key)?;
             self.dataset.observers.name_fields(self.logical(db), all);
@@ -156,12 +175,14 @@ impl Txn<'_> {
             self.dataset.counters.expired_fields += fields as u64;
             self.erase(db, at, key);
             self.note(db, "del", key);
-            self.note_removal(db, key, None);
+            self.note_removal(db, key);
             return Ok(None);
         }
-        let remove = self.remover(limit);
-        let (removed, names) = self.edit_present(db, at, key, remove)?;
-        self.note_expired_fields(db, key, removed, names);
+        let (removed, names) = match kind {
+            Kind::Set => self.edit_present(db, at, key, self.remover::<Set>(limit))?,
+            _ => self.edit_present(db, at, key, self.remover::<Hash>(limit))?,
+        };
+        self.note_expired_fields(db, key, kind, removed, names);
         Ok(Some(removed))
     }
 
@@ -170,21 +191,26 @@ impl Txn<'_> {
         &mut self,
         db: PhysicalDb,
         key: &[u8],
+        kind: Kind,
         count: usize,
         names: Vec<Vec<u8>>,
     ) {
         self.dataset
             .observers
             .name_fields(self.logical(db), names.iter().cloned());
-        self.note_removal(db, key, Some(names));
+        if !names.is_empty() {
+            let command = if kind == Kind::Set { b"SREM" } else { b"HDEL" };
+            let head = [command.into(), key.into()];
+            self.note_side_effect(self.logical(db), || head.into_iter().chain(names).collect());
+        }
         self.dataset.counters.expired_fields += count as u64;
     }
 
     /// An edit that removes up to `limit` expired fields. It returns their number, and their names if side effects or fields are recorded.
-    fn remover(
+    fn remover<C: Expiring>(
         &self,
         limit: usize,
-    ) -> impl FnOnce(&mut Hash, &mut Edit<'_>) -> (usize, Vec<Vec<u8>>) + use<> {
+    ) -> impl FnOnce(&mut C, &mut Edit<'_>) -> (usize, Vec<Vec<u8>>) + use<C> {
         let wants_names = self.side_effects.is_some() || self.dataset.observers.records_fields();
         move |hash, edit| {
             let mut names = Vec::new();
@@ -199,6 +225,15 @@ impl Txn<'_> {
             }
             (names.len(), names)
         }
+    }
+}
+
+/// The event of expired fields.
+fn event(kind: Kind) -> &'static str {
+    if kind == Kind::Set {
+        "sexpired"
+    } else {
+        "hexpired"
     }
 }
 

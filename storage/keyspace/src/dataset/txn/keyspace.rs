@@ -101,7 +101,7 @@ impl Txn<'_> {
                 self.dataset.presume_cache();
             }
             self.notify("evicted", key);
-            self.note_removal(self.physical, key, None);
+            self.note_removal(self.physical, key);
         }
         Ok(evicted)
     }

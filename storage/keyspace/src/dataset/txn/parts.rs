@@ -120,7 +120,6 @@ impl Txn<'_> {
             return Ok(None);
         }
         if is_expired(next, self.expiry_ms) {
-            // Decide whether a part is possible before removing any field. Otherwise the fallback would remove more fields on top.
             let (place, meta) = stored.elements(db, at.slot)?;
             let reader = self.dataset.reader(place, &stored);
             let is_above_level = |focus| self.dataset.is_above_level(focus);
@@ -143,6 +142,9 @@ impl Txn<'_> {
             .part_of(db, at.slot, &stored, focus, self.expiry_ms)?;
         if part.is_some() {
             self.dataset.note_use_of_part(db, key, &stored);
+        } else {
+            // Otherwise the fallback would remove more fields than a replica that has the key in memory.
+            self.has_removed_fields = is_expired(stored.field_expiries_ms().0, self.expiry_ms);
         }
         Ok(part.map(|(place, object)| Part {
             stored,

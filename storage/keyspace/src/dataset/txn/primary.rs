@@ -2,6 +2,7 @@
 
 use storage::Result;
 use storage::ids::{DB_COUNT, DbIndex};
+use storage::level::REDIS_8_12;
 use storage::proto::store::{JsonModule, Primary};
 
 use super::Txn;
@@ -58,6 +59,12 @@ impl Txn<'_> {
     /// The module set by [`Self::set_json_module`]. `None` for the commands of clients.
     pub fn json_module(&self) -> Option<JsonModule> {
         self.json_module
+    }
+
+    /// Whether a write has the result that Redis 8.12 gives it. The write of an older server keeps the result that it had there.
+    pub fn follows_redis_8_12(&self) -> bool {
+        self.level() >= REDIS_8_12
+            && (!self.suspends_expiry || self.json_module.is_some_and(JsonModule::is_of_redis_8_12))
     }
 
     /// Deletes all keys of the staging databases. O(1).

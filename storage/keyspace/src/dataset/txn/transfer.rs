@@ -75,7 +75,8 @@ impl Outline {
 
     /// When the key or its first field expires.
     fn first_expiry_ms(&self) -> Option<u64> {
-        let of_field = (self.kind == Kind::Hash).then(|| expiries_of_meta(&self.meta).0);
+        let of_field =
+            matches!(self.kind, Kind::Hash | Kind::Set).then(|| expiries_of_meta(&self.meta).0);
         self.expire_at_ms
             .into_iter()
             .chain(of_field.flatten())
@@ -111,15 +112,15 @@ impl Txn<'_> {
         Ok(true)
     }
 
-    /// Moves `key` to another database. Returns false if it does not exist here, or already exists there.
-    pub fn move_to(&mut self, key: &[u8], to_db: DbIndex) -> Result<bool> {
+    /// Moves `key` to another database. Returns false if it does not exist here, or exists there and `replaces` is false.
+    pub fn move_to(&mut self, key: &[u8], to_db: DbIndex, replaces: bool) -> Result<bool> {
         if to_db == self.db {
             return Ok(false);
         }
         let Some(residence) = self.residence(key)? else {
             return Ok(false);
         };
-        if self.in_database(to_db, |txn| txn.residence(key))?.is_some() {
+        if !replaces && self.in_database(to_db, |txn| txn.residence(key))?.is_some() {
             return Ok(false);
         }
         let to = self.clear(to_db, key)?;

@@ -52,7 +52,9 @@ fn layout(kind: u8) -> Option<(u64, Option<&'static [ElementPart]>)> {
         codec::ZSET_2 => (0, Some(&[String, Double])),
         codec::LIST_QUICKLIST_2 => (0, Some(&[Length, String])),
         codec::HASH_METADATA => (8, Some(&[Length, String, String])),
-        codec::HASH_LISTPACK_EX => (8, None),
+        codec::SET_METADATA => (8, Some(&[Length, String])),
+        codec::HASH_LISTPACK_EX | codec::SET_LISTPACK_EX => (8, None),
+        codec::BITMAP => (0, None),
         codec::ARRAY => (0, Some(&[Length, Tagged])),
         VALKEY_HASH => (0, Some(&[String, String, Time])),
         _ => return None,
@@ -108,6 +110,9 @@ pub(super) fn copy<R: BufRead>(kind: u8, source: &mut FileSource<R>) -> Result<E
     let unknown = || source.format(format!("an unknown type, {kind}"));
     let (head_bytes, parts) = layout(kind).ok_or_else(unknown)?;
     source.bytes(head_bytes, &mut out)?;
+    if kind == codec::BITMAP {
+        source.length(&mut out)?;
+    }
     let Some(parts) = parts else {
         source.string(&mut out)?;
         return Ok((out, None));

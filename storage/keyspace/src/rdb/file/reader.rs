@@ -12,8 +12,8 @@ use super::templates::Templates;
 use super::{AS_COMMANDS, FileError, layout};
 use crate::dataset::Object;
 use crate::rdb::{
-    Dialect, FUTURE_VERSION_MAX, NewerFeature, PayloadError, VERSION_MAX, Value, backlen, compact,
-    finish, is_future,
+    Dialect, FUTURE_VERSION_MAX, NewerFeature, OF_REDIS_8_12, PayloadError, VERSION_MAX, Value,
+    backlen, compact, finish, is_future, is_of_redis_8_12,
 };
 use crate::types::codec::{self, VALKEY_VERSION, module, string};
 use crate::types::stream::rdb as stream;
@@ -108,7 +108,11 @@ impl FileKey {
             Some((&kind, mut input)) if stream::is_one(kind) => {
                 kind < stream::STREAM_4 && stream::read(kind, &mut input).is_some()
             }
-            Some((&kind, _)) => kind != layout::VALKEY_HASH && !compact::has_names(kind),
+            Some((&kind, _)) => {
+                kind != layout::VALKEY_HASH
+                    && !compact::has_names(kind)
+                    && !OF_REDIS_8_12.contains(&kind)
+            }
             None => false,
         }
     }
@@ -159,6 +163,7 @@ impl FileKey {
         let value = match kind {
             layout::VALKEY_HASH => read_valkey_hash(&mut input).map(Value::Hash),
             _ if compact::has_names(kind) => compact::read(kind, input).map(Value::Hash),
+            _ if OF_REDIS_8_12.contains(&kind) => Value::read_of_8_12(kind, input),
             _ if stream::is_one(kind) => {
                 let log = stream::read_counting(kind, &mut input);
                 log.map(|log| Value::Stream(Box::new(log)))
@@ -359,6 +364,9 @@ impl<R: BufRead> FileReader<R> {
         if (compact::PACKED..=compact::LISTED_OF_TEMPLATE).contains(&kind) {
             return compact::VERSIONS.contains(&self.version);
         }
+        if OF_REDIS_8_12.contains(&kind) {
+            return is_of_redis_8_12(self.version, kind);
+        }
         // Valkey and Redis use the numbers after that of Valkey's hash for different types.
         let is_of_valkey_only = self.version > VALKEY_VERSION && kind > codec::VALKEY_HASH;
         (layout::is_known(kind) || layout::unsupported(kind).is_some())
@@ -422,8 +430,8 @@ impl<R: BufRead> FileReader<R> {
         facts: KeyFacts,
         value: layout::Encoded,
     ) -> Result<FilePart, FileError> {
-        if facts.is_blessed {
-            let feature = NewerFeature::Bless;
+        let of_value = NewerFeature::of_value(self.version, &value.0);
+        if let Some(feature) = of_value.or(facts.is_blessed.then_some(NewerFeature::Bless)) {
             return Err(FileError::Newer { key, feature });
         }
         let key = FileKey {

@@ -1,10 +1,10 @@
 //! Measures how large the value of a payload is, before it is decoded.
 
-use storage::level::{FIRST, Level, REDIS_8_10};
+use storage::level::{FIRST, Level, REDIS_8_10, REDIS_8_12};
 
 use super::source::FileSource;
 use super::{FUNCTION, FileError, layout};
-use crate::rdb::{FOOTER_BYTES, backlen, compact};
+use crate::rdb::{FOOTER_BYTES, OF_REDIS_8_12, backlen, compact};
 use crate::types::Kind;
 use crate::types::codec::{self, string};
 use crate::types::listpack::ListpackRef;
@@ -55,6 +55,9 @@ pub(super) fn walk(payload: &[u8], level: Level) -> FileSource<&[u8]> {
             walk_compact(&mut source, payload.len().saturating_sub(FOOTER_BYTES));
         return source;
     }
+    if level < REDIS_8_12 && payload.first().is_some_and(|it| OF_REDIS_8_12.contains(it)) {
+        return source;
+    }
     let mut slice = source.byte().and_then(|code| match code {
         codec::VALKEY_HASH => layout::copy(layout::VALKEY_HASH, &mut source),
         code => layout::copy(code, &mut source),
@@ -82,19 +85,28 @@ fn walk_compact(source: &mut FileSource<&[u8]>, end: usize) -> Result<(), FileEr
 fn count(mut input: &[u8], level: Level) -> Option<(Kind, usize)> {
     let input = &mut input;
     let code = *input.split_off_first()?;
-    if matches!(code, codec::HASH_METADATA | codec::HASH_LISTPACK_EX) {
+    if level < REDIS_8_12 && OF_REDIS_8_12.contains(&code) {
+        return None;
+    }
+    if matches!(
+        code,
+        codec::HASH_METADATA
+            | codec::HASH_LISTPACK_EX
+            | codec::SET_METADATA
+            | codec::SET_LISTPACK_EX
+    ) {
         input.split_off(..size_of::<u64>())?;
     }
     let in_listpack = |input: &mut &[u8]| in_listpack(input, level);
     Some(match code {
         codec::LIST => (Kind::List, string::read_length(input)?),
         codec::ARRAY => (Kind::Array, string::read_length(input)?),
-        codec::SET => (Kind::Set, string::read_length(input)?),
+        codec::SET | codec::SET_METADATA => (Kind::Set, string::read_length(input)?),
         codec::ZSET | codec::ZSET_2 => (Kind::ZSet, string::read_length(input)?.saturating_mul(2)),
         codec::HASH | codec::HASH_METADATA | codec::VALKEY_HASH => {
             (Kind::Hash, string::read_length(input)?.saturating_mul(2))
         }
-        codec::SET_LISTPACK => (Kind::Set, in_listpack(input)?),
+        codec::SET_LISTPACK | codec::SET_LISTPACK_EX => (Kind::Set, in_listpack(input)?),
         codec::ZSET_LISTPACK => (Kind::ZSet, in_listpack(input)?),
         codec::HASH_LISTPACK | codec::HASH_LISTPACK_EX => (Kind::Hash, in_listpack(input)?),
         codec::LIST_ZIPLIST => (Kind::List, at_most(input)?),

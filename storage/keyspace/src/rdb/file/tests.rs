@@ -346,7 +346,9 @@ fn sorted(mut value: Value) -> Value {
         Value::Set(members) => members.sort(),
         Value::ZSet(members) => members.sort_by(|a, b| a.partial_cmp(b).unwrap()),
         Value::Hash(fields) => fields.sort(),
+        Value::ExpiringSet(members) => members.sort(),
         Value::String(_)
+        | Value::Bitmap(_)
         | Value::List(_)
         | Value::Stream(_)
         | Value::Json(_)

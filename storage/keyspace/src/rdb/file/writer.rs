@@ -7,8 +7,8 @@ use crc::{Digest, Table};
 use crate::dataset::Object;
 use crate::rdb::{CRC64, Dialect};
 use crate::skew::ClockSkew;
-use crate::types::Kind;
 use crate::types::codec::{Buffered, COMMON, VALKEY_VERSION, string};
+use crate::types::{Kind, SetRef};
 
 /// Writes a file. Its RDB version is known only at the end, so the head is rewritten then.
 pub struct FileWriter<W> {
@@ -93,6 +93,15 @@ impl<W: Write + Seek> FileWriter<W> {
         if (self.dialect, object.kind()) == (Dialect::Valkey, Kind::Array) {
             return Err(io::Error::other(format!(
                 "key \"{}\" holds an array, which Valkey cannot read. Delete the arrays, or use Redis 8.8 or later",
+                key.escape_ascii()
+            )));
+        }
+        let members = object.set().and_then(SetRef::as_fields);
+        if self.dialect == Dialect::Valkey
+            && members.is_some_and(|it| it.next_expiry_ms().is_some())
+        {
+            return Err(io::Error::other(format!(
+                "the set \"{}\" has members that expire, which Valkey cannot read. Send SPERSIST for them, or use Redis 8.12 or later",
                 key.escape_ascii()
             )));
         }

@@ -14,9 +14,12 @@
 //! | 22 | of Valkey, a hash whose fields may expire: number of fields, then field, value, expiry (8 bytes; -1: none) |
 //! | 24 | a hash whose fields may expire: the earliest expiry, number of fields, then expiry (offset from the earliest, plus 1; 0: none), field, value |
 //! | 25 | a hash whose fields may expire: the earliest expiry, a listpack of field, value, expiry (0: none) in turn |
+//! | 33 | a compressed bitmap: its length in bytes, and a Roaring bitmap of 64 bits as one string |
+//! | 34, 35 | a set whose members may expire: like 25 and 24, without values |
 //!
 //! TinyKV writes 0, 2, 4, 5, 7, 11, 16, 17, 18, 19, which every server from 7.0 on reads: a set that is a listpack here goes out member by
-//! member. A hash with fields that expire goes out as 24 or as 22, and a stream with newer state as 26 or 27: see [`Dialect`].
+//! member. A hash with fields that expire goes out as 24 or as 22, such a set as 35, and a stream with newer state as 26 or 27: see
+//! [`Dialect`].
 
 mod lzf;
 pub mod module;
@@ -31,7 +34,7 @@ use smallvec::SmallVec;
 pub(crate) use self::sink::Buffered;
 pub use self::sink::Sink;
 use super::item::Item;
-use super::listpack::ListpackRef;
+use super::listpack::{self, ListpackRef};
 
 pub(crate) const STRING: u8 = 0;
 pub(crate) const LIST: u8 = 1;
@@ -56,6 +59,9 @@ pub(crate) const HASH_METADATA: u8 = 24;
 pub(crate) const HASH_LISTPACK_EX: u8 = 25;
 /// The type of an array.
 pub const ARRAY: u8 = 28;
+pub(crate) const BITMAP: u8 = 33;
+pub(crate) const SET_LISTPACK_EX: u8 = 34;
+pub(crate) const SET_METADATA: u8 = 35;
 
 /// Up to this many elements are compared one by one.
 const FEW: usize = 16;
@@ -64,11 +70,18 @@ const FEW: usize = 16;
 pub const COMMON: u16 = 10;
 /// The version of 7.4.
 const WITH_EXPIRING_FIELDS: u16 = 12;
+/// The first version with compressed bitmaps. Some builds of Redis 8.10 use their number for another type.
+pub(crate) const WITH_BITMAPS: u16 = 16;
+/// The version of Redis 8.12.
+pub(crate) const WITH_EXPIRING_MEMBERS: u16 = 17;
 /// The version of Valkey 9. Older releases write version 11.
 pub(crate) const VALKEY_VERSION: u16 = 80;
 
 /// A field, its value, and when it expires in milliseconds of Unix time; `None`: never.
 pub type ExpiringField = (Vec<u8>, Vec<u8>, Option<u64>);
+
+/// A set's member, and when it expires.
+pub type ExpiringMember = (Vec<u8>, Option<u64>);
 
 /// Whose format is written where Redis and Valkey differ. Neither reads the other's hashes with fields that expire. Valkey's streams
 /// have no producers and no released entries.
@@ -94,6 +107,48 @@ impl Dialect {
 /// Appends an element as a string.
 pub(super) fn write_item(out: &mut dyn Sink, item: Item<'_>) {
     string::write(out, item.bytes(&mut itoa::Buffer::new()));
+}
+
+/// Appends an element's expiry, relative to the earliest one of its collection.
+pub(super) fn write_expiry(out: &mut dyn Sink, expire_at_ms: Option<u64>, earliest_ms: u64) {
+    let beyond = expire_at_ms.map_or(0, |at_ms| at_ms - earliest_ms + 1);
+    string::write_length(out, beyond as usize);
+}
+
+/// Reads the earliest expiry, a count, and elements that each follow their expiry.
+pub(super) fn expiring<E>(
+    input: &mut &[u8],
+    read: fn(&mut &[u8]) -> Option<E>,
+) -> Option<Vec<(E, Option<u64>)>> {
+    let earliest_ms = u64::from_le_bytes(*input.split_off(..8)?.first_chunk()?);
+    let count = string::read_length(input)?;
+    if count > input.len() {
+        return None;
+    }
+    let element = |_| {
+        let expire_at_ms = match string::read_length(input)? as u64 {
+            0 => None,
+            beyond => Some(earliest_ms.checked_add(beyond - 1)?),
+        };
+        Some((read(input)?, expire_at_ms))
+    };
+    (0..count).map(element).collect()
+}
+
+/// Reads the earliest expiry, and a listpack of elements that each precede their expiry.
+pub(super) fn expiring_flat<E>(
+    input: &mut &[u8],
+    read: fn(&mut listpack::Iter<'_>) -> Option<E>,
+) -> Option<Vec<(E, Option<u64>)>> {
+    input.split_off(..8)?;
+    let bytes = string::read(input)?;
+    let (mut items, mut elements) = (ListpackRef::validate(&bytes)?.iter(), Vec::new());
+    while items.clone().next().is_some() {
+        let (element, expire_at_ms) =
+            (read(&mut items)?, u64::try_from(items.next()?.int()?).ok()?);
+        elements.push((element, Some(expire_at_ms).filter(|&at_ms| at_ms > 0)));
+    }
+    Some(elements)
 }
 
 /// True if no element is there twice.

@@ -26,6 +26,17 @@ const VERSION_BITS: u32 = 10;
 pub struct ModuleType(pub(crate) u64);
 
 impl ModuleType {
+    /// Redis 8.12's encoding of Count-Min sketches.
+    pub const COUNT_MIN_WITH_CELL_SIZE: Self = Self::new(b"CMSk-TYPE", 1);
+
+    /// The level from which this encoding is read, if its type exists.
+    pub(crate) fn level(self) -> Level {
+        match self {
+            Self::COUNT_MIN_WITH_CELL_SIZE => level::REDIS_8_12,
+            _ => level::REDIS_8,
+        }
+    }
+
     /// For constants: a wrong letter does not compile.
     #[expect(clippy::indexing_slicing, reason = "the compiler evaluates it")]
     pub const fn new(name: &[u8; NAME_LETTERS as usize], version: u16) -> Self {

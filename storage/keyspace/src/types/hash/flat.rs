@@ -1,7 +1,8 @@
-//! Flat hashes with expiring fields: triples of field, value and expiry. The earliest expiry comes first. Fields that never expire have
-//! expiry 0 and come last. The format is Redis's `listpackex`, byte for byte.
+//! Flat hashes and sets with expiring elements: triples of field, value and expiry. The earliest expiry comes first. Fields that never expire have
+//! expiry 0 and come last. The format is that of Redis's hashes, byte for byte. The values of a set are empty.
 
 use super::is_over;
+use crate::types::edit::Edit;
 use crate::types::item::Item;
 use crate::types::listpack::{self, Listpack, ListpackRef};
 
@@ -9,7 +10,7 @@ use crate::types::listpack::{self, Listpack, ListpackRef};
 const NEVER: i64 = 0;
 
 /// The number of listpack entries per field.
-pub(super) const STEP: usize = 3;
+pub(in crate::types) const STEP: usize = 3;
 
 /// Fields with values and expiries, in their order.
 #[derive(Clone)]
@@ -43,6 +44,20 @@ pub(super) fn from_pairs(pairs: ListpackRef<'_>) -> Listpack {
     triples
 }
 
+/// Converts the members of a set into triples.
+pub(in crate::types) fn from_members<'a>(members: impl Iterator<Item = Item<'a>>) -> Listpack {
+    let mut triples = Listpack::new();
+    for member in members {
+        insert(
+            &mut triples,
+            member.bytes(&mut itoa::Buffer::new()),
+            b"",
+            None,
+        );
+    }
+    triples
+}
+
 fn push_expiry(triples: &mut Listpack, expire_at_ms: Option<u64>) {
     let mut buffer = itoa::Buffer::new();
     let at_ms = expire_at_ms.unwrap_or(NEVER as u64);
@@ -58,12 +73,12 @@ pub(super) fn triple(
 }
 
 /// The expiry of the field at byte offset `at`.
-pub(super) fn expiry_at(triples: ListpackRef<'_>, at: usize) -> Option<u64> {
+fn expiry_at(triples: ListpackRef<'_>, at: usize) -> Option<u64> {
     triple(triples, at)?.2
 }
 
 /// Sets a value; unless `keeps`, the field does not expire any more. True if the field is new at `now_ms`.
-pub(super) fn set(
+pub(in crate::types) fn set(
     triples: &mut Listpack,
     field: &[u8],
     value: &[u8],
@@ -115,14 +130,34 @@ fn insert(triples: &mut Listpack, field: &[u8], value: &[u8], expire_at_ms: Opti
     }
 }
 
-/// Changes when the field at byte offset `at` expires.
-pub(super) fn set_expiry(triples: &mut Listpack, at: usize, expire_at_ms: Option<u64>) {
-    let Some((field, value, _)) = triple(triples.as_ref(), at) else {
-        return;
+/// Changes when a field expires. True if the field is there.
+pub(in crate::types) fn set_expiry(
+    triples: &mut Listpack,
+    field: &[u8],
+    expire_at_ms: Option<u64>,
+    edit: &mut Edit<'_>,
+) -> bool {
+    let found = triples.as_ref().find(field, STEP);
+    let Some((at, (_, value, _))) = found.and_then(|at| Some((at, triple(triples.as_ref(), at)?)))
+    else {
+        return false;
     };
-    let (field, value) = (field.to_vec(), value.to_vec());
+    let value = value.to_vec();
     triples.remove(at, STEP);
-    insert(triples, &field, &value, expire_at_ms);
+    insert(triples, field, &value, expire_at_ms);
+    edit.changed();
+    true
+}
+
+/// Removes a field. True if it was there at the entry's time.
+pub(in crate::types) fn remove(triples: &mut Listpack, field: &[u8], edit: &mut Edit<'_>) -> bool {
+    let Some(at) = triples.as_ref().find(field, STEP) else {
+        return false;
+    };
+    let has_expired = is_over(expiry_at(triples.as_ref(), at), edit.expiry_ms());
+    triples.remove(at, STEP);
+    edit.changed();
+    !has_expired
 }
 
 /// How many fields have expired at `now_ms`: the first ones.
@@ -132,11 +167,18 @@ pub(super) fn count_expired(triples: ListpackRef<'_>, now_ms: u64) -> usize {
         .count()
 }
 
-/// Removes up to `limit` fields that have expired at `now_ms`; returns how many.
-pub(super) fn remove_over(triples: &mut Listpack, now_ms: u64, limit: usize) -> usize {
-    let count = count_expired(triples.as_ref(), now_ms).min(limit);
+/// Removes up to `limit` fields that have expired at the entry's time; returns how many.
+pub(in crate::types) fn remove_over(
+    triples: &mut Listpack,
+    limit: usize,
+    edit: &mut Edit<'_>,
+) -> usize {
+    let count = count_expired(triples.as_ref(), edit.expiry_ms()).min(limit);
     let first = triples.as_ref().iter().offset();
     triples.remove(first, count * STEP);
+    if count > 0 {
+        edit.changed();
+    }
     count
 }
 

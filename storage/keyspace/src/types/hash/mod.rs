@@ -2,9 +2,9 @@
 //!
 //! **Expiry of fields.** An expired field is invisible to every [`HashRef`] that was given the time ([`HashRef::at`]), and every change
 //! treats it as missing. A log entry removes it: the data set finds hashes by [`HashRef::next_expiry_ms`], and calls
-//! [`Hash::remove_expired`].
+//! [`Expiring::remove_expired`].
 
-mod flat;
+pub(super) mod flat;
 mod rdb;
 mod table;
 
@@ -21,7 +21,7 @@ use super::item::Item;
 use super::kind::Encoding;
 use super::listpack::{self, Listpack, ListpackRef};
 use super::table::{Cursors, TableOrder};
-use super::{Collection, DigestFn, Large, Layout, Parts, ValueDigest, unordered};
+use super::{Collection, DigestFn, Expiring, Large, Layout, Parts, ValueDigest, unordered};
 use flat::Triples;
 use table::field_of;
 
@@ -133,75 +133,18 @@ impl Hash {
 
     /// Removes `field`. True if it was there.
     pub fn remove(&mut self, field: &[u8], edit: &mut Edit<'_>) -> bool {
-        let (listpack, step) = match self {
-            Self::Listpack(listpack) => (listpack, 2),
-            Self::ListpackEx(listpack) => (listpack, flat::STEP),
-            Self::Table(table) => return table.remove(field, edit),
-        };
-        let Some(at) = listpack.as_ref().find(field, step) else {
-            return false;
-        };
-        // Only triples have an expiry.
-        let has_expired =
-            step == flat::STEP && is_over(flat::expiry_at(listpack.as_ref(), at), edit.expiry_ms());
-        listpack.remove(at, step);
-        edit.changed();
-        !has_expired
-    }
-
-    /// Announces that fields are about to get an expiry. As in Redis, a flat hash then switches to the encoding with expiries, even if no
-    /// field gets one.
-    pub fn expect_expiry(&mut self, edit: &mut Edit<'_>) {
-        if let Self::Listpack(listpack) = self {
-            *self = Self::ListpackEx(flat::from_pairs(listpack.as_ref()));
-            edit.changed();
-        }
-    }
-
-    /// Sets or clears the expiry of `field`. True if the field is there.
-    pub fn set_expiry(
-        &mut self,
-        field: &[u8],
-        expire_at_ms: Option<u64>,
-        edit: &mut Edit<'_>,
-    ) -> bool {
-        self.expect_expiry(edit);
         match self {
-            Self::Listpack(_) => false,
-            Self::ListpackEx(listpack) => match listpack.as_ref().find(field, flat::STEP) {
-                Some(at) => {
-                    flat::set_expiry(listpack, at, expire_at_ms);
-                    edit.changed();
-                    true
-                }
-                None => false,
-            },
-            Self::Table(table) => table.set_expiry(field, expire_at_ms, edit),
-        }
-    }
-
-    /// Removes up to `limit` fields that have expired at the entry's time, the earliest first; returns how many.
-    pub fn remove_expired(&mut self, limit: usize, edit: &mut Edit<'_>) -> usize {
-        match self {
-            Self::Listpack(_) => 0,
-            Self::ListpackEx(listpack) => {
-                let removed = flat::remove_over(listpack, edit.expiry_ms(), limit);
-                if removed > 0 {
-                    edit.changed();
-                }
-                removed
+            Self::Listpack(listpack) => {
+                let Some(at) = listpack.as_ref().find(field, 2) else {
+                    return false;
+                };
+                listpack.remove(at, 2);
+                edit.changed();
+                true
             }
-            Self::Table(table) => table.remove_over(limit, edit),
+            Self::ListpackEx(listpack) => flat::remove(listpack, field, edit),
+            Self::Table(table) => table.remove(field, edit),
         }
-    }
-
-    /// The field that [`Self::remove_expired`] removes first at `now_ms`.
-    pub(crate) fn first_expired(&self, now_ms: u64) -> Option<Vec<u8>> {
-        if let Self::Table(table) = self {
-            return table.first_over(now_ms);
-        }
-        let (field, _, expire_at_ms) = self.as_ref().iter_expiring().next()?;
-        is_over(expire_at_ms, now_ms).then(|| field.to_vec())
     }
 
     /// Becomes large.
@@ -217,6 +160,50 @@ impl Hash {
             table.put(edit.hash(field), field, value, expire_at_ms, edit);
         }
         *self = Self::Table(table);
+    }
+}
+
+impl Expiring for Hash {
+    fn expiry_of(&self, field: &[u8], edit: &Edit<'_>) -> Option<Option<u64>> {
+        let fields = self.as_ref().at(edit.expiry_ms());
+        Some(fields.get_expiring(field, |it| edit.hash(it))?.1)
+    }
+
+    fn remove_element(&mut self, field: &[u8], edit: &mut Edit<'_>) -> bool {
+        self.remove(field, edit)
+    }
+
+    /// As in Redis, a flat hash switches to the encoding with expiries, even if no field gets one.
+    fn expect_expiry(&mut self, edit: &mut Edit<'_>) {
+        if let Self::Listpack(listpack) = self {
+            *self = Self::ListpackEx(flat::from_pairs(listpack.as_ref()));
+            edit.changed();
+        }
+    }
+
+    fn set_expiry(&mut self, field: &[u8], expire_at_ms: Option<u64>, edit: &mut Edit<'_>) -> bool {
+        self.expect_expiry(edit);
+        match self {
+            Self::Listpack(_) => false,
+            Self::ListpackEx(listpack) => flat::set_expiry(listpack, field, expire_at_ms, edit),
+            Self::Table(table) => table.set_expiry(field, expire_at_ms, edit),
+        }
+    }
+
+    fn remove_expired(&mut self, limit: usize, edit: &mut Edit<'_>) -> usize {
+        match self {
+            Self::Listpack(_) => 0,
+            Self::ListpackEx(listpack) => flat::remove_over(listpack, limit, edit),
+            Self::Table(table) => table.remove_over(limit, edit),
+        }
+    }
+
+    fn first_expired(&self, now_ms: u64) -> Option<Vec<u8>> {
+        self.as_ref().first_expired(now_ms)
+    }
+
+    fn is_emptied(&self) -> bool {
+        self.as_ref().is_empty()
     }
 }
 
@@ -389,6 +376,15 @@ impl<'a> HashRef<'a> {
         (next, items.collect())
     }
 
+    /// The field that expired first at `now_ms`. The view must not hide expired fields.
+    pub(super) fn first_expired(self, now_ms: u64) -> Option<Vec<u8>> {
+        if let Source::Table(table) = self.source {
+            return table.first_over(now_ms);
+        }
+        let (field, _, expire_at_ms) = self.iter_expiring().next()?;
+        is_over(expire_at_ms, now_ms).then(|| field.to_vec())
+    }
+
     /// The earliest expiry of a field, whether it has passed or not.
     #[inline]
     pub fn next_expiry_ms(self) -> Option<u64> {
@@ -471,7 +467,7 @@ impl Collection for Hash {
     fn flat_ref(encoding: Encoding, bytes: &[u8]) -> HashRef<'_> {
         let listpack = ListpackRef::new(bytes);
         let source = match encoding {
-            Encoding::ListpackEx => Source::ListpackEx(listpack),
+            Encoding::ListpackEx | Encoding::SetListpackEx => Source::ListpackEx(listpack),
             _ => Source::Listpack(listpack),
         };
         HashRef::of(source)

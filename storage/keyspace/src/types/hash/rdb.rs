@@ -3,7 +3,9 @@
 use super::HashRef;
 use crate::types::Encoding;
 use crate::types::codec::{self, Dialect, ExpiringField, Sink, old, string, write_item};
-use crate::types::listpack::ListpackRef;
+
+/// A field and its value.
+type Pair = (Vec<u8>, Vec<u8>);
 
 pub(super) fn write(out: &mut dyn Sink, hash: HashRef<'_>, dialect: Dialect) -> u16 {
     let expiries = hash.iter_expiring().filter_map(|(_, _, at_ms)| at_ms);
@@ -33,8 +35,7 @@ fn write_expiring_hash(out: &mut dyn Sink, hash: HashRef<'_>, earliest_ms: u64) 
     out.extend_from_slice(&earliest_ms.to_le_bytes());
     string::write_length(out, hash.len());
     for (field, value, expire_at_ms) in hash.iter_expiring() {
-        let beyond = expire_at_ms.map_or(0, |at_ms| at_ms - earliest_ms + 1);
-        string::write_length(out, beyond as usize);
+        codec::write_expiry(out, expire_at_ms, earliest_ms);
         write_item(out, field);
         write_item(out, value);
     }
@@ -56,8 +57,12 @@ pub(super) fn read(code: u8, input: &mut &[u8]) -> Option<Vec<ExpiringField>> {
         codec::HASH_LISTPACK => lasting(codec::listpack(input)?)?,
         codec::HASH_ZIPLIST => lasting(old::ziplist(&string::read(input)?)?)?,
         codec::HASH_ZIPMAP => lasting(old::zipmap(&string::read(input)?)?)?,
-        codec::HASH_METADATA => expiring(input)?,
-        codec::HASH_LISTPACK_EX => expiring_flat(input)?,
+        codec::HASH_METADATA => flatten(codec::expiring(input, |it| {
+            string::read(it).zip(string::read(it))
+        })?),
+        codec::HASH_LISTPACK_EX => flatten(codec::expiring_flat(input, |items| {
+            Some((items.next()?.to_vec(), items.next()?.to_vec()))
+        })?),
         _ => return None,
     })
 }
@@ -85,34 +90,9 @@ fn lasting(elements: Vec<Vec<u8>>) -> Option<Vec<ExpiringField>> {
     Some(pairs.map(|(field, value)| (field, value, None)).collect())
 }
 
-/// Fields and values with expiries.
-fn expiring(input: &mut &[u8]) -> Option<Vec<ExpiringField>> {
-    let earliest_ms = u64::from_le_bytes(*input.split_off(..8)?.first_chunk()?);
-    let count = string::read_length(input)?;
-    if count > input.len() {
-        return None;
-    }
-    let field = |input: &mut &[u8]| {
-        let expire_at_ms = match string::read_length(input)? as u64 {
-            0 => None,
-            beyond => Some(earliest_ms.checked_add(beyond - 1)?),
-        };
-        Some((string::read(input)?, string::read(input)?, expire_at_ms))
-    };
-    (0..count).map(|_| field(input)).collect()
-}
-
-/// A listpack of fields, values and expiries.
-fn expiring_flat(input: &mut &[u8]) -> Option<Vec<ExpiringField>> {
-    input.split_off(..8)?;
-    let bytes = string::read(input)?;
-    let mut items = ListpackRef::validate(&bytes)?.iter();
-    let mut fields = Vec::new();
-    while let Some(field) = items.next() {
-        let (value, expire_at_ms) = (items.next()?, items.next()?.int()?);
-        let expire_at_ms = u64::try_from(expire_at_ms).ok()?;
-        let expire_at_ms = Some(expire_at_ms).filter(|&at_ms| at_ms > 0);
-        fields.push((field.to_vec(), value.to_vec(), expire_at_ms));
-    }
-    Some(fields)
+fn flatten(pairs: Vec<(Pair, Option<u64>)>) -> Vec<ExpiringField> {
+    let fields = pairs
+        .into_iter()
+        .map(|((field, value), at_ms)| (field, value, at_ms));
+    fields.collect()
 }

@@ -1,23 +1,29 @@
-//! Large hashes: fields with records of their own.
+//! Large hashes and sets: fields with records of their own. The members of a set are fields whose values are empty.
 
 use bytes::Bytes;
 use storage::{Error, Result};
 
 use super::{EXPIRED_TRIES, is_over};
 use crate::types::arena::{Address, Element};
+use crate::types::drawn::DrawNumbers;
 use crate::types::edit::Edit;
 use crate::types::element_table::ElementTable;
 use crate::types::kind::Encoding;
 use crate::types::table::{HashRange, LookupStage};
 use crate::types::{
-    Block, Draw, Elements, KeySpan, Large, Missing, MissingExpiries, Multiset, Size, check_len,
-    count_absent, digest, split_key,
+    Block, Draw, Drawn, Elements, KeySpan, Large, Missing, MissingExpiries, Multiset, Size,
+    check_len, count_absent, digest, split_key,
 };
 
-/// A large hash.
+/// For errors.
+const NAME: &str = "hash or set";
+
+/// A large hash, or the inside of a large set.
 #[derive(Clone, Default)]
 pub struct HashTable {
-    pub(super) fields: ElementTable,
+    pub(in crate::types) fields: ElementTable,
+    /// The record of a set's member that does not expire is empty.
+    pub(in crate::types) is_of_set: bool,
     expiries: Expiries,
     /// For a part: the number of fields that are only on disk.
     absent: usize,
@@ -55,7 +61,7 @@ impl Expiries {
 }
 
 /// Field, value and expiry.
-pub(super) type Field<'a> = (&'a [u8], &'a [u8], Option<u64>);
+pub(in crate::types) type Field<'a> = (&'a [u8], &'a [u8], Option<u64>);
 
 /// The address and the expiry of a field that is there.
 type Found = (Address, Option<u64>);
@@ -98,9 +104,10 @@ impl RecordHead {
     /// Expiry and value of a record. `None` if it is damaged.
     #[inline]
     fn parse(record: &[u8]) -> Option<(Option<u64>, &[u8])> {
-        match record.split_first()? {
-            (0, value) => Some((None, value)),
-            (1, rest) => {
+        match record {
+            [] => Some((None, record)),
+            [0, value @ ..] => Some((None, value)),
+            [1, rest @ ..] => {
                 let (at_ms, value) = rest.split_first_chunk()?;
                 Some((Some(u64::from_le_bytes(*at_ms)), value))
             }
@@ -132,8 +139,20 @@ impl HashTable {
         is_new
     }
 
+    /// Adds a set's member, unless it is there at the entry's time. Returns whether it has added it.
+    #[inline]
+    pub(in crate::types) fn add(&mut self, member: &[u8], edit: &mut Edit<'_>) -> bool {
+        let hash = edit.hash(member);
+        let found = self.find(hash, member);
+        let is_new = found.is_none_or(|(_, old)| is_over(old, edit.expiry_ms()));
+        if is_new {
+            self.write(hash, found, (member, &[], None), edit);
+        }
+        is_new
+    }
+
     /// Sets value and expiry.
-    pub(super) fn put(
+    pub(in crate::types) fn put(
         &mut self,
         hash: u32,
         field: &[u8],
@@ -160,10 +179,14 @@ impl HashTable {
     fn write(&mut self, hash: u32, found: Option<Found>, new: Field<'_>, edit: &mut Edit<'_>) {
         let (field, value, expire_at_ms) = new;
         let head = RecordHead::new(expire_at_ms);
+        let record: &[&[u8]] = match (self.is_of_set, expire_at_ms) {
+            (true, None) => &[],
+            _ => &[head.bytes(), value],
+        };
         self.save_field(hash, field, edit);
-        edit.put_element(hash, field, &[head.bytes(), value], found.is_none());
+        edit.put_element(hash, field, record, found.is_none());
         edit.expire(hash, field, found.and_then(|(_, old)| old), expire_at_ms);
-        self.store(hash, found, new);
+        self.store(hash, found, field, record, expire_at_ms);
         self.fields.compact(edit, |_, _| ());
     }
 
@@ -178,19 +201,24 @@ impl HashTable {
 
     /// Sets a field in memory only.
     #[inline]
-    fn store(&mut self, hash: u32, found: Option<Found>, (field, value, expire_at_ms): Field<'_>) {
-        let head = RecordHead::new(expire_at_ms);
-        let record = [head.bytes(), value];
+    fn store(
+        &mut self,
+        hash: u32,
+        found: Option<Found>,
+        field: &[u8],
+        record: &[&[u8]],
+        expire_at_ms: Option<u64>,
+    ) {
         match found {
-            Some((address, _)) => self.fields.set_value(hash, address, field, &record),
-            None => _ = self.fields.insert(hash, field, &record),
+            Some((address, _)) => self.fields.set_value(hash, address, field, record),
+            None => _ = self.fields.insert(hash, field, record),
         }
         self.expiries
             .replace(hash, found.and_then(|(_, old)| old), expire_at_ms);
     }
 
     /// Sets or clears the expiry of a field. True if the field is there.
-    pub(super) fn set_expiry(
+    pub(in crate::types) fn set_expiry(
         &mut self,
         field: &[u8],
         expire_at_ms: Option<u64>,
@@ -206,7 +234,7 @@ impl HashTable {
     }
 
     /// Removes a field. True if it was there at the entry's time.
-    pub(super) fn remove(&mut self, field: &[u8], edit: &mut Edit<'_>) -> bool {
+    pub(in crate::types) fn remove(&mut self, field: &[u8], edit: &mut Edit<'_>) -> bool {
         let hash = edit.hash(field);
         self.save_field(hash, field, edit);
         let Some((_, expire_at_ms)) = self.forget(hash, field) else {
@@ -237,7 +265,7 @@ impl HashTable {
     }
 
     /// Draws a field at random, perhaps an expired one. On a part, it fails if the draw needs absent fields.
-    pub(super) fn draw(
+    pub(in crate::types) fn draw(
         &self,
         random: &mut dyn FnMut() -> u64,
     ) -> Result<Option<Field<'_>>, HashRange> {
@@ -245,8 +273,36 @@ impl HashTable {
         Ok(drawn.map(|(_, element)| field_of(element)))
     }
 
+    /// See [`ElementTable::draw_ahead`].
+    pub(in crate::types) fn draw_ahead<'a>(
+        &'a self,
+        seeds: &[u64],
+    ) -> impl Iterator<Item = (u32, Element<'a>)> + use<'a> {
+        self.fields.draw_ahead(self.absent, &self.complete, seeds)
+    }
+
+    /// [`Large::missing_for`] of a draw that removes each element before it draws the next one.
+    fn missing_to_take(&self, draw: Draw) -> Vec<HashRange> {
+        if self.count_expired(draw.now_ms) > 0 {
+            return vec![HashRange::ALL];
+        }
+        let (mut numbers, mut rest) = (DrawNumbers::of(draw), self.clone());
+        for to_draw in (1..=draw.drawn.count()).rev() {
+            let (hash, field) = match rest
+                .fields
+                .draw(rest.absent, &rest.complete, &mut || numbers.next())
+            {
+                Ok(Some((hash, element))) => (hash, element.key.to_vec()),
+                Ok(None) => break,
+                Err(missing) => return numbers.missing(missing, rest.len(), to_draw),
+            };
+            rest.forget(hash, &field);
+        }
+        Vec::new()
+    }
+
     /// Removes up to `limit` fields that have expired at the entry's time, the earliest first; returns how many.
-    pub(super) fn remove_over(&mut self, limit: usize, edit: &mut Edit<'_>) -> usize {
+    pub(in crate::types) fn remove_over(&mut self, limit: usize, edit: &mut Edit<'_>) -> usize {
         for removed in 0..limit {
             let Some(field) = self.first_over(edit.expiry_ms()) else {
                 return removed;
@@ -273,7 +329,7 @@ impl HashTable {
 
     /// How many fields have expired at `now_ms`.
     #[inline]
-    pub(super) fn count_expired(&self, now_ms: u64) -> usize {
+    pub(in crate::types) fn count_expired(&self, now_ms: u64) -> usize {
         match self.next_expiry() {
             Some(at_ms) if is_over(Some(at_ms), now_ms) => {
                 let over = self
@@ -291,7 +347,7 @@ impl HashTable {
 
     /// The earliest expiry.
     #[inline]
-    pub(super) fn next_expiry(&self) -> Option<u64> {
+    pub(in crate::types) fn next_expiry(&self) -> Option<u64> {
         let own = self.expiries.0.first().map(|(at_ms, _)| at_ms);
         match self.absent_expiries.times {
             None => own,
@@ -358,7 +414,7 @@ impl Large for HashTable {
         missing: &Missing,
     ) -> Result<Option<Self>> {
         let mut table = Self::gather(elements)?;
-        table.absent = count_absent("hash", meta, table.fields.len())?;
+        table.absent = count_absent(NAME, meta, table.fields.len())?;
         let expiring = numbers_of_meta(meta).map_or(0, |it| it.expiring);
         let absent = usize::try_from(expiring)
             .ok()
@@ -366,7 +422,7 @@ impl Large for HashTable {
         let absent = absent.filter(|absent| (*absent > 0) == missing.expiries.is_some());
         let Some(fields) = absent else {
             return Err(Error::corrupt(
-                "hash",
+                NAME,
                 format!(
                     "{expiring} fields expire, {} are here, of others {:?}",
                     table.expiries.0.len(),
@@ -383,6 +439,9 @@ impl Large for HashTable {
     }
 
     fn missing_for(&self, draw: Draw) -> Vec<HashRange> {
+        if let Drawn::Taken(_) = draw.drawn {
+            return self.missing_to_take(draw);
+        }
         draw.missing_of(self.len(), |random| {
             for _ in 0..EXPIRED_TRIES {
                 let Some((field, _, expire_at_ms)) = self.draw(random)? else {
@@ -400,9 +459,9 @@ impl Large for HashTable {
         let (hash, field) = split_key(key)?;
         match record {
             Some(record) => {
-                let (expire_at_ms, value) = RecordHead::parse(record)
+                let (expire_at_ms, _) = RecordHead::parse(record)
                     .ok_or_else(|| Error::corrupt("field of a hash", format!("{record:02x?}")))?;
-                self.store(hash, self.find(hash, field), (field, value, expire_at_ms));
+                self.store(hash, self.find(hash, field), field, &[record], expire_at_ms);
             }
             None => {
                 self.forget(hash, field);
@@ -412,14 +471,14 @@ impl Large for HashTable {
     }
 
     fn finish(&mut self, meta: &[u8]) -> Result<()> {
-        check_len("hash", meta.get(..8).unwrap_or(meta), self.fields.len())?;
+        check_len(NAME, meta.get(..8).unwrap_or(meta), self.fields.len())?;
         let recorded = numbers_of_meta(meta).map_or(0, |it| it.expiring);
         let expiring = self.expiring();
         if recorded == expiring as u64 {
             return Ok(());
         }
         Err(Error::corrupt(
-            "hash",
+            NAME,
             format!("{expiring} fields expire where its record says {recorded}"),
         ))
     }
@@ -468,6 +527,9 @@ impl Large for HashTable {
     fn digest(&self) -> u64 {
         let fields = self.fields.iter().map(field_of);
         fields.fold(0, |sum, (field, value, expire_at_ms)| {
+            if self.is_of_set && expire_at_ms.is_none() {
+                return sum.wrapping_add(digest(field));
+            }
             // Two hashes, so that a byte that moves from field to value shows.
             let mixed = digest(field).rotate_left(32) ^ digest(value);
             let mixed = mixed ^ expire_at_ms.map_or(0, |at_ms| digest(&at_ms.to_le_bytes()));

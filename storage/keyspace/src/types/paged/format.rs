@@ -52,7 +52,10 @@ impl Format {
     fn takes(&self, code: u8, mut input: &[u8], level: Level) -> bool {
         match ModuleReader::begin(code, &mut input, level) {
             _ if level < self.kind.level() => false,
-            Some(reader) => self.module_types.contains(&reader.module_type),
+            Some(reader) => {
+                self.module_types.contains(&reader.module_type)
+                    && reader.module_type.level() <= level
+            }
             None => (code, self.kind) == (codec::ARRAY, Kind::Array),
         }
     }

@@ -186,7 +186,7 @@ fn trim_referenced(
     } else {
         References::Delete
     };
-    let trimmed = stream.trim_referenced(Keep::Last(len), references, 0, edit);
+    let trimmed = stream.trim_referenced(Keep::Last(len), references, 0, false, edit);
     let excess = model.entries.len().saturating_sub(len);
     assert!(trimmed.len == excess || (acked && trimmed.len < excess));
     // Every group has read up to `at(7)`.

@@ -37,11 +37,14 @@ impl Stream {
     pub(crate) const MAX_STALE_REFERENCES: usize = 10_000;
 
     /// Removes the oldest entries one by one, as far as `references` allows. With a `limit`, it stops before a node that could exceed it.
+    ///
+    /// Before Redis 8.12, it ends in the first node that a plain trim would keep, even if it has kept too much so far. `is_thorough` lifts that.
     pub fn trim_referenced(
         &mut self,
         keep: Keep,
         references: References,
         limit: usize,
+        is_thorough: bool,
         edit: &mut Edit<'_>,
     ) -> Trimmed {
         let (mut trimmed, mut one_stays) = (Trimmed::default(), false);
@@ -54,7 +57,6 @@ impl Stream {
             if (limit > 0 && trimmed.len + live > limit) || (is_acked && first > read_by_all) {
                 break;
             }
-            // As in Redis, it ends in the first node that a plain trim would keep, even if it has kept too much so far.
             let goes_on = keep.drops_node(len, node);
             let mut ids = Vec::new();
             for id in node.entries().map(|entry| entry.id) {
@@ -80,7 +82,10 @@ impl Stream {
                 ids.retain(|&id| self.drop_references(id, edit));
                 trimmed.were_pending.append(&mut ids);
             }
-            from = first.next().filter(|_| goes_on);
+            let is_too_long = matches!(keep, Keep::Last(kept) if self.0.len > kept);
+            from = first
+                .next()
+                .filter(|_| goes_on || (is_thorough && is_too_long));
         }
         trimmed
     }

@@ -14,7 +14,6 @@ use storage::proto::store::JsonModule;
 
 use super::Check;
 use super::connection::{Info, SourceError, SourceResult, count, part, shown};
-use super::features::keys_with_expiring_elements;
 use super::report::listed;
 use super::server::major_version;
 use super::support::SupportCheck;
@@ -49,6 +48,8 @@ const PAGED_MODULES: [&str; 3] = [BLOOM_MODULE, SERIES_MODULE, "vectorset"];
 
 /// Maps a reply of the source's TYPE to TinyKV's type.
 fn kind_of(name: &str) -> Option<Kind> {
+    // A compressed bitmap is loaded as a string.
+    let name = if name == "bitmap" { "string" } else { name };
     Kind::ALL.into_iter().find(|kind| {
         kind.name() == name || kind.module_types().iter().any(|it| it.to_string() == name)
     })
@@ -136,7 +137,6 @@ fn count_types(
     types: &mut BTreeMap<String, u64>,
 ) -> SourceResult<bool> {
     let (started, mut cursor) = (Instant::now(), "0".to_owned());
-    let mut examines_sets = keys_with_expiring_elements(&*check.info()?) > 0;
     for _ in 0..most.div_ceil(SCAN_COUNT) {
         let reply = check
             .source
@@ -145,9 +145,8 @@ fn count_types(
             return Err(SourceError::unexpected_reply("SCAN"));
         };
         let keys = keys.iter().filter_map(Frame::as_bytes);
-        let questions: Vec<_> = keys.clone().map(|key| vec![b"TYPE", key]).collect();
-        let mut sets = Vec::new();
-        for (key, reply) in keys.zip(check.source.ask_all(&questions)?) {
+        let questions: Vec<_> = keys.map(|key| vec![b"TYPE", key]).collect();
+        for reply in check.source.ask_all(&questions)? {
             let Some(name) = reply.as_str().filter(|name| *name != "none") else {
                 continue;
             };
@@ -155,35 +154,13 @@ fn count_types(
             if let Some(feature) = NewerFeature::of_type(name) {
                 *check.newer_keys.entry(feature).or_default() += 1;
             }
-            if name == "set" {
-                sets.push(key);
-            }
         }
-        // If the source refuses this, the step `features` reports the sets as not checked.
-        examines_sets = examines_sets && count_expiring_sets(check, &sets).is_ok();
         cursor = String::from_utf8_lossy(next).into_owned();
         if cursor == "0" || started.elapsed() >= limit {
             break;
         }
     }
     Ok(cursor == "0")
-}
-
-/// Only the encoding of a small set shows that members expire.
-fn count_expiring_sets(check: &mut Check<'_>, sets: &[&[u8]]) -> SourceResult<()> {
-    let questions = Vec::from_iter(
-        sets.iter()
-            .map(|key| vec![&b"OBJECT"[..], b"ENCODING", key]),
-    );
-    for encoding in check.source.ask_all(&questions)? {
-        if encoding.as_str() == Some("listpackex") {
-            *check
-                .newer_keys
-                .entry(NewerFeature::ExpiringMembers)
-                .or_default() += 1;
-        }
-    }
-    Ok(())
 }
 
 fn module_names(check: &mut Check<'_>) -> SourceResult<Vec<String>> {

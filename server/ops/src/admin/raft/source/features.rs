@@ -9,7 +9,7 @@ use keyspace::rdb::NewerFeature;
 use resp::Frame;
 
 use super::Check;
-use super::connection::{Info, SourceResult, count};
+use super::connection::{Info, SourceResult};
 use super::report::listed;
 use super::usage::{statistics, title};
 
@@ -35,15 +35,6 @@ fn is_redis(info: &Info, since: (u32, u32)) -> bool {
     is_at_least(info, "redis_version", since)
 }
 
-/// How many keys may be sets with expiring members. Redis counts them together with the hashes that have expiring fields.
-pub(super) fn keys_with_expiring_elements(info: &Info) -> u64 {
-    let databases = info.fields().filter(|(name, _)| name.starts_with("db"));
-    match is_redis(info, REDIS_8_12) {
-        true => databases.fold(0, |sum, (_, it)| count(it, "subexpiry").saturating_add(sum)),
-        false => 0,
-    }
-}
-
 pub(super) fn features(check: &mut Check<'_>) -> SourceResult<()> {
     let info = check.info()?;
     if is_redis(&info, REDIS_8_10) {
@@ -60,7 +51,7 @@ pub(super) fn features(check: &mut Check<'_>) -> SourceResult<()> {
                 false => roles(check),
             },
         ];
-        report(check, &info, &evidence);
+        report(check, &evidence);
         asked.into_iter().collect::<SourceResult<()>>()?;
     }
     check
@@ -107,20 +98,12 @@ fn of_commands(check: &mut Check<'_>, evidence: &mut Evidence) -> SourceResult<(
     Ok(())
 }
 
-/// With these settings, ordinary writes use a newer feature.
+/// With this setting, ordinary writes use a newer feature.
 fn of_settings(check: &mut Check<'_>, evidence: &mut Evidence) -> SourceResult<()> {
-    for (name, feature) in [
-        ("bitmap-default-roaring", NewerFeature::CompressedBitmaps),
-        (
-            NewerFeature::JSON_PATH_CREATION,
-            NewerFeature::JsonPathCreation,
-        ),
-    ] {
-        let reply = check.source.list(&["CONFIG", "GET", name])?;
-        if reply.get(1).and_then(Frame::as_str) == Some("yes") {
-            let found = evidence.entry(feature).or_default();
-            found.push(format!("{name} yes"));
-        }
+    let name = NewerFeature::JSON_PATH_CREATION;
+    let reply = check.source.list(&["CONFIG", "GET", name])?;
+    if reply.get(1).and_then(Frame::as_str) == Some("yes") {
+        evidence.insert(NewerFeature::JsonPathCreation, vec![format!("{name} yes")]);
     }
     Ok(())
 }
@@ -137,7 +120,7 @@ fn roles(check: &mut Check<'_>) -> SourceResult<()> {
     Ok(())
 }
 
-fn report(check: &mut Check<'_>, info: &Info, evidence: &Evidence) {
+fn report(check: &mut Check<'_>, evidence: &Evidence) {
     for (feature, found) in evidence {
         check.report.obstacle(
             format!(
@@ -145,16 +128,6 @@ fn report(check: &mut Check<'_>, info: &Info, evidence: &Evidence) {
                 listed(found.iter().cloned())
             ),
             format!("{}.", feature.advice()),
-        );
-    }
-    let (sets, keys) = (
-        NewerFeature::ExpiringMembers,
-        keys_with_expiring_elements(info),
-    );
-    if keys > 0 && !evidence.contains_key(&sets) {
-        check.report.unchecked(
-            format!("keys with expiring fields or members: {keys}. The source does not tell whether large sets are among them"),
-            format!("Make sure that all of them are hashes: TinyKV does not support {sets}."),
         );
     }
 }

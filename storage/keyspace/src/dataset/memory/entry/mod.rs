@@ -148,27 +148,27 @@ impl Entry {
         }
     }
 
-    /// The earliest expiry of a hash's fields.
+    /// The earliest expiry of a hash's fields or a set's members.
     #[inline]
     pub(crate) fn next_field_expiry_ms(&self) -> Option<u64> {
-        self.expiring_hash()?.next_expiry_ms()
+        self.expiring_fields()?.next_expiry_ms()
     }
 
-    /// A hash that may have fields which expire.
+    /// The fields of a hash, or the members of a set, if some may expire.
     #[inline]
-    pub(crate) fn expiring_hash(&self) -> Option<HashRef<'_>> {
+    pub(crate) fn expiring_fields(&self) -> Option<HashRef<'_>> {
         let flat = |bytes| Some(Hash::flat_ref(Encoding::ListpackEx, bytes));
         match self.0.get() {
-            Form::Packed(packed) if packed.is_expiring_hash() => flat(packed.value()),
+            Form::Packed(packed) if packed.has_expiring_fields() => flat(packed.value()),
             Form::Packed(_) => None,
             Form::Large(large) => match &large.value {
                 BoxedValue::Flat {
                     bytes,
-                    encoding: Encoding::ListpackEx,
+                    encoding: Encoding::ListpackEx | Encoding::SetListpackEx,
                     ..
                 } => flat(bytes),
-                BoxedValue::Elements { object, .. } => object.read::<Hash>(),
-                BoxedValue::Shared { object, .. } => object.read::<Hash>(),
+                BoxedValue::Elements { object, .. } => object.expiring_fields(),
+                BoxedValue::Shared { object, .. } => object.expiring_fields(),
                 _ => None,
             },
         }

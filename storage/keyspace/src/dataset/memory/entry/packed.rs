@@ -19,8 +19,9 @@ const ENCODING: u8 = 0x03;
 const KIND_SHIFT: u8 = 2;
 const KIND: u8 = Kind::MAX_FLAT_CODE << KIND_SHIFT;
 const EXPIRES: u8 = 0x20;
-/// Type and encoding of a flat hash whose fields may expire.
+/// Type and encoding of a flat hash and of a flat set whose elements may expire.
 const EXPIRING_HASH: u8 = Kind::Hash.code() << KIND_SHIFT | Encoding::ListpackEx.code();
+const EXPIRING_SET: u8 = Kind::Set.code() << KIND_SHIFT | Encoding::SetListpackEx.code();
 
 const _: () = assert!(HEADER_BYTES == 8 && KIND < EXPIRES);
 
@@ -141,10 +142,13 @@ impl Packed {
         Encoding::from_code(self.kind(), self.flags() & ENCODING).unwrap_or(Encoding::Raw)
     }
 
-    /// Whether the value is a hash whose fields may expire.
+    /// Whether the value is a hash or set whose elements may expire.
     #[inline]
-    pub(super) fn is_expiring_hash(&self) -> bool {
-        self.flags() & (KIND | ENCODING) == EXPIRING_HASH
+    pub(super) fn has_expiring_fields(&self) -> bool {
+        matches!(
+            self.flags() & (KIND | ENCODING),
+            EXPIRING_HASH | EXPIRING_SET
+        )
     }
 
     pub(super) fn parts(&self) -> Flat<'_> {

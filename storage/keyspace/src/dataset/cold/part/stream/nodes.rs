@@ -323,25 +323,29 @@ impl<'d> StreamPart<'d> {
                 return Ok(self.read_stale_references(&groups, references, end)?);
             }
             let pending = self.references(&groups, node.first..=last)?;
-            let (may_go, must_go) = match keep {
-                Keep::Last(kept) => (len + 1 - live >= kept, len - live > kept),
-                Keep::From(id) => (last < id, last < id),
-            };
-            goes_on = may_go
-                && node.first <= read_by_all
-                && (limit == 0 || self.shape.len - len + live <= limit);
-            is_certain &= goes_on && must_go && last <= read_by_all && pending.is_empty();
             let removed = node
                 .ids()
                 .filter(|id| !is_acked || (*id <= read_by_all && !pending.contains(id)))
                 .count();
+            let (may_go, must_go) = match keep {
+                Keep::Last(kept) => (len + 1 - live >= kept, len - live > kept),
+                Keep::From(id) => (last < id, last < id),
+            };
+            // The command may add an entry first.
+            let stays_too_long = self.focus.limits.stream_trims_past_pending
+                && matches!(keep, Keep::Last(kept) if len + 1 - removed > kept);
+            let may_go = may_go || stays_too_long;
+            goes_on = may_go
+                && node.first <= read_by_all
+                && (limit == 0 || self.shape.len - len + live <= limit);
+            is_certain &= goes_on && must_go && last <= read_by_all && pending.is_empty();
             len -= removed;
             let is_known = self.nodes.contains_key(&node.first);
             if is_certain && !is_known {
                 self.add_trimmed(&node);
                 continue;
             }
-            if removed == 0 && one_stays && goes_on && must_go && !is_known {
+            if removed == 0 && one_stays && goes_on && (must_go || stays_too_long) && !is_known {
                 passed = Some(node);
                 continue;
             }

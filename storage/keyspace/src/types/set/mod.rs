@@ -1,22 +1,24 @@
-//! Sets: members, each once.
+//! Sets: members, each once. A member may [expire](Expiring).
 
-use storage::Result;
+mod rdb;
+mod table;
+
 use storage::level::Level;
 
+pub(crate) use self::rdb::read_expiring_set;
+pub use self::table::SetTable;
 use super::arena::Element;
-use super::codec::{self, Dialect, Sink, string};
-use super::drawn::DrawNumbers;
+use super::codec::{Dialect, Sink};
 use super::edit::Edit;
-use super::element_table::ElementTable;
+use super::hash::{HashIter, flat};
 use super::intset::{Intset, IntsetRef};
 use super::item::Item;
 use super::kind::{Encoding, parse_int};
 use super::listpack::{self, Listpack, ListpackRef};
-use super::span::KeySpan;
-use super::table::{Cursors, HashRange, LookupStage, TableOrder};
+use super::table::{Cursors, TableOrder};
 use super::{
-    Block, Collection, DigestFn, Draw, Drawn, Elements, Large, Layout, Missing, Parts, Size,
-    ValueDigest, check_len, count_absent, digest, mean_bytes, split_key, unordered,
+    Collection, DigestFn, Expiring, Hash, HashRef, Large, Layout, Parts, ValueDigest, mean_bytes,
+    unordered,
 };
 
 /// A set.
@@ -25,6 +27,8 @@ pub enum Set {
     Intset(Intset),
     /// Few short members, in order of insertion.
     Listpack(Listpack),
+    /// Few short members of which some expire or once did, the earliest expiry first.
+    ListpackEx(Listpack),
     /// Anything else.
     Table(Box<SetTable>),
 }
@@ -36,18 +40,10 @@ pub enum SetRef<'a> {
     Intset(IntsetRef<'a>),
     /// Few short members, in order of insertion.
     Listpack(ListpackRef<'a>),
-    /// Anything else, and the order in which it is iterated.
+    /// A large set of which no member expires, and the order in which it is iterated.
     Table(&'a SetTable, TableOrder),
-}
-
-/// A large set.
-#[derive(Clone, Default)]
-pub struct SetTable {
-    members: ElementTable,
-    /// For a part: the number of members that are only on disk.
-    absent: usize,
-    /// The ranges of hashes in which no member is absent.
-    complete: Vec<HashRange>,
+    /// A set of any size whose members may expire.
+    Expiring(HashRef<'a>),
 }
 
 impl Default for Set {
@@ -57,13 +53,16 @@ impl Default for Set {
 }
 
 impl Set {
-    /// A view for reading.
+    /// A view for reading, including expired members.
     #[inline]
     pub fn as_ref(&self) -> SetRef<'_> {
         match self {
             Self::Intset(intset) => SetRef::Intset(intset.as_ref()),
             Self::Listpack(listpack) => SetRef::Listpack(listpack.as_ref()),
-            Self::Table(table) => SetRef::Table(table, TableOrder::Any),
+            Self::ListpackEx(triples) => {
+                Self::flat_ref(Encoding::SetListpackEx, triples.as_ref().bytes())
+            }
+            Self::Table(table) => Self::large_ref(table),
         }
     }
 
@@ -92,7 +91,7 @@ impl Set {
                 }
             }
             Self::Intset(_) if count > numbers => self.enlarge(edit),
-            Self::Listpack(_) if count > any => self.enlarge(edit),
+            Self::Listpack(_) | Self::ListpackEx(_) if count > any => self.enlarge(edit),
             _ => {}
         }
     }
@@ -113,21 +112,22 @@ impl Set {
                     return self.insert(member, edit);
                 }
             },
-            Self::Listpack(listpack) => {
-                let limits = edit.limits();
-                if listpack.as_ref().find(member, 1).is_some() {
-                    return false;
-                }
-                if listpack.as_ref().len() >= limits.set_max_listpack_entries
-                    || member.len() > limits.set_max_listpack_value
-                {
-                    self.enlarge(edit);
-                    return self.insert(member, edit);
-                }
+            Self::Listpack(listpack) if listpack.as_ref().find(member, 1).is_some() => false,
+            Self::Listpack(listpack) if has_room(listpack.as_ref().len(), member, edit) => {
                 listpack.push_back(member);
                 true
             }
-            Self::Table(table) => table.insert(member, edit),
+            Self::ListpackEx(triples)
+                if has_room(triples.as_ref().len() / flat::STEP, member, edit)
+                    || triples.as_ref().find(member, flat::STEP).is_some() =>
+            {
+                flat::set(triples, member, b"", true, edit.expiry_ms())
+            }
+            Self::Listpack(_) | Self::ListpackEx(_) => {
+                self.enlarge(edit);
+                return self.insert(member, edit);
+            }
+            Self::Table(table) => table.0.add(member, edit),
         };
         if added {
             edit.changed();
@@ -146,7 +146,8 @@ impl Set {
                 }
                 None => false,
             },
-            Self::Table(table) => table.remove(member, edit),
+            Self::ListpackEx(triples) => flat::remove(triples, member, edit),
+            Self::Table(table) => table.0.remove(member, edit),
         };
         if removed {
             edit.changed();
@@ -159,10 +160,7 @@ impl Set {
         let limits = edit.limits();
         let len = self.as_ref().len();
         let longest = self.as_ref().iter().map(Item::len).max().unwrap_or(0);
-        if len < limits.set_max_listpack_entries
-            && member.len() <= limits.set_max_listpack_value
-            && longest <= limits.set_max_listpack_value
-        {
+        if has_room(len, member, edit) && longest <= limits.set_max_listpack_value {
             let mut listpack = Listpack::new();
             listpack.push_all(self.as_ref().iter());
             *self = Self::Listpack(listpack);
@@ -177,10 +175,70 @@ impl Set {
         let mut table = Box::<SetTable>::default();
         edit.begin();
         let mut buffer = itoa::Buffer::new();
-        for member in self.as_ref().iter() {
-            table.insert(member.bytes(&mut buffer), edit);
+        for (member, expire_at_ms) in self.as_ref().iter_expiring() {
+            let member = member.bytes(&mut buffer);
+            (table.0).put(edit.hash(member), member, b"", expire_at_ms, edit);
         }
         *self = Self::Table(table);
+    }
+}
+
+/// Whether a listpack with `len` members can take another one.
+#[inline]
+fn has_room(len: usize, member: &[u8], edit: &Edit<'_>) -> bool {
+    let limits = edit.limits();
+    len < limits.set_max_listpack_entries && member.len() <= limits.set_max_listpack_value
+}
+
+impl Expiring for Set {
+    fn expiry_of(&self, member: &[u8], edit: &Edit<'_>) -> Option<Option<u64>> {
+        let members = self.as_ref().at(edit.expiry_ms());
+        members.expiry_of(member, |it| edit.hash(it))
+    }
+
+    fn set_expiry(
+        &mut self,
+        member: &[u8],
+        expire_at_ms: Option<u64>,
+        edit: &mut Edit<'_>,
+    ) -> bool {
+        match self {
+            Self::ListpackEx(triples) => {
+                return flat::set_expiry(triples, member, expire_at_ms, edit);
+            }
+            Self::Table(table) => return table.0.set_expiry(member, expire_at_ms, edit),
+            Self::Intset(_) | Self::Listpack(_) => {}
+        }
+        let members = self.as_ref();
+        let is_there = members.contains(member, |it| edit.hash(it));
+        if !is_there || expire_at_ms.is_none() {
+            return is_there;
+        }
+        match members.len() <= edit.limits().set_max_listpack_entries {
+            true => *self = Self::ListpackEx(flat::from_members(members.iter())),
+            false => self.enlarge(edit),
+        }
+        self.set_expiry(member, expire_at_ms, edit)
+    }
+
+    fn remove_element(&mut self, member: &[u8], edit: &mut Edit<'_>) -> bool {
+        self.remove(member, edit)
+    }
+
+    fn remove_expired(&mut self, limit: usize, edit: &mut Edit<'_>) -> usize {
+        match self {
+            Self::Intset(_) | Self::Listpack(_) => 0,
+            Self::ListpackEx(triples) => flat::remove_over(triples, limit, edit),
+            Self::Table(table) => table.0.remove_over(limit, edit),
+        }
+    }
+
+    fn first_expired(&self, now_ms: u64) -> Option<Vec<u8>> {
+        self.as_ref().as_fields()?.first_expired(now_ms)
+    }
+
+    fn is_emptied(&self) -> bool {
+        self.as_ref().is_empty()
     }
 }
 
@@ -190,7 +248,24 @@ impl<'a> SetRef<'a> {
     pub fn in_order(self, order: TableOrder) -> Self {
         match self {
             Self::Table(table, _) => Self::Table(table, order),
+            Self::Expiring(fields) => Self::Expiring(fields.in_order(order)),
             flat => flat,
+        }
+    }
+
+    /// The set as of a time: members that expired before it are hidden.
+    #[inline]
+    pub fn at(self, now_ms: u64) -> Self {
+        self.as_fields()
+            .map_or(self, |fields| Self::Expiring(fields.at(now_ms)))
+    }
+
+    /// The members as fields with empty values, if some may expire.
+    #[inline]
+    pub fn as_fields(self) -> Option<HashRef<'a>> {
+        match self {
+            Self::Expiring(fields) => Some(fields),
+            _ => None,
         }
     }
 
@@ -201,6 +276,7 @@ impl<'a> SetRef<'a> {
             Self::Intset(intset) => intset.len(),
             Self::Listpack(listpack) => listpack.len(),
             Self::Table(table, _) => table.len(),
+            Self::Expiring(fields) => fields.len(),
         }
     }
 
@@ -212,7 +288,8 @@ impl<'a> SetRef<'a> {
     /// Whether the set is flat: few short members, which have an order.
     #[inline]
     pub fn is_flat(self) -> bool {
-        !matches!(self, Self::Table(..))
+        self.as_fields()
+            .map_or(!matches!(self, Self::Table(..)), HashRef::is_flat)
     }
 
     /// Whether `member` is in the set. `hash` is called for its keyed hash only if that is needed.
@@ -221,7 +298,16 @@ impl<'a> SetRef<'a> {
         match self {
             Self::Intset(intset) => parse_int(member).is_some_and(|number| intset.contains(number)),
             Self::Listpack(listpack) => listpack.find(member, 1).is_some(),
-            Self::Table(table, _) => table.members.find(hash(member), member).is_some(),
+            Self::Table(table, _) => table.0.fields.find(hash(member), member).is_some(),
+            Self::Expiring(fields) => fields.get(member, hash).is_some(),
+        }
+    }
+
+    /// When `member` expires. `None` if it is missing. See [`Self::contains`].
+    pub fn expiry_of(self, member: &[u8], hash: impl FnOnce(&[u8]) -> u32) -> Option<Option<u64>> {
+        match self {
+            Self::Expiring(fields) => Some(fields.get_expiring(member, hash)?.1),
+            _ => self.contains(member, hash).then_some(None),
         }
     }
 
@@ -230,44 +316,42 @@ impl<'a> SetRef<'a> {
         SetIter(match self {
             Self::Intset(intset) => Source::Intset(intset, 0),
             Self::Listpack(listpack) => Source::Listpack(listpack.iter()),
-            Self::Table(table, order) => Source::Table(table.members.iter_in(order)),
+            Self::Table(table, order) => Source::Table(table.0.fields.iter_in(order)),
+            Self::Expiring(fields) => Source::Expiring(fields.iter_expiring()),
         })
     }
 
-    /// The `nth` member of a flat set; `None` for a large set, which has no stable order.
-    pub fn nth_flat(self, nth: usize) -> Option<Item<'a>> {
-        match self {
-            Self::Intset(intset) => intset.get(nth).map(Item::Int),
-            Self::Listpack(listpack) => listpack.get(nth),
-            Self::Table(..) => None,
-        }
+    /// All members with their expiries, each once.
+    fn iter_expiring(self) -> impl Iterator<Item = (Item<'a>, Option<u64>)> {
+        let mut members = self.iter();
+        std::iter::from_fn(move || match &mut members.0 {
+            Source::Expiring(fields) => fields.next().map(|(member, _, at_ms)| (member, at_ms)),
+            _ => Some((members.next()?, None)),
+        })
     }
 
     /// A member drawn with equal chances; the same numbers give the same member on every replica.
     pub fn random(self, random: &mut dyn FnMut() -> u64) -> Option<Item<'a>> {
+        let mut nth = || Some(random().checked_rem(self.len() as u64)? as usize);
         match self {
-            Self::Intset(_) | Self::Listpack(_) => {
-                let nth = random().checked_rem(self.len() as u64)?;
-                self.nth_flat(nth as usize)
-            }
+            Self::Intset(intset) => intset.get(nth()?).map(Item::Int),
+            Self::Listpack(listpack) => listpack.get(nth()?),
             Self::Table(table, _) => {
-                let drawn = table.draw(random);
+                let drawn = table.0.draw(random);
                 debug_assert!(drawn.is_ok(), "a part has what is drawn from it");
-                let (_, member) = drawn.ok().flatten()?;
+                let (member, ..) = drawn.ok().flatten()?;
                 Some(Item::Bytes(member))
             }
+            Self::Expiring(fields) => Some(fields.random(random)?.0),
         }
     }
 
     /// The members, with their hashes, that [`Self::random`] will draw from each of these seeds if nothing changes in between. They are
-    /// looked up together. Empty for a flat set.
+    /// looked up together. Empty for a flat set, and if members expire.
     pub(crate) fn drawn_ahead(self, seeds: &[u64]) -> impl Iterator<Item = (u32, &'a [u8])> {
         let drawn = match self {
-            Self::Intset(_) | Self::Listpack(_) => None,
-            Self::Table(table, _) => {
-                let (members, complete) = (&table.members, &table.complete);
-                Some(members.draw_ahead(table.absent, complete, seeds))
-            }
+            Self::Table(table, _) => Some(table.0.draw_ahead(seeds)),
+            _ => None,
         };
         let drawn = drawn.into_iter().flatten();
         drawn.map(|(hash, member)| (hash, member.key))
@@ -279,11 +363,15 @@ impl<'a> SetRef<'a> {
         match self {
             Self::Intset(_) | Self::Listpack(_) => (0, self.iter().collect()),
             Self::Table(table, _) => {
-                let (next, members) = table.members.scan(cursor, count, cursors);
+                let (next, members) = table.0.fields.scan(cursor, count, cursors);
                 (
                     next,
                     members.map(|member| Item::Bytes(member.key)).collect(),
                 )
+            }
+            Self::Expiring(fields) => {
+                let (next, fields) = fields.scan(cursor, count, cursors);
+                (next, fields.into_iter().map(|(member, _)| member).collect())
             }
         }
     }
@@ -296,6 +384,7 @@ enum Source<'a> {
     Intset(IntsetRef<'a>, usize),
     Listpack(listpack::Iter<'a>),
     Table(Box<dyn Iterator<Item = Element<'a>> + 'a>),
+    Expiring(HashIter<'a>),
 }
 
 impl<'a> Iterator for SetIter<'a> {
@@ -311,161 +400,8 @@ impl<'a> Iterator for SetIter<'a> {
             }
             Source::Listpack(members) => members.next(),
             Source::Table(members) => members.next().map(|member| Item::Bytes(member.key)),
+            Source::Expiring(fields) => fields.next().map(|(member, ..)| member),
         }
-    }
-}
-
-impl SetTable {
-    fn gather(elements: &mut Elements<'_>) -> Result<Self> {
-        let mut table = Self::default();
-        for element in elements {
-            let (key, _) = element?;
-            let (hash, member) = split_key(&key)?;
-            table.members.insert(hash, member, &[]);
-        }
-        Ok(table)
-    }
-
-    /// Draws a member at random, with its hash. On a part, it fails if the draw needs absent members.
-    fn draw(&self, random: &mut dyn FnMut() -> u64) -> Result<Option<(u32, &[u8])>, HashRange> {
-        let drawn = self.members.draw(self.absent, &self.complete, random)?;
-        Ok(drawn.map(|(hash, member)| (hash, member.key)))
-    }
-
-    fn insert(&mut self, member: &[u8], edit: &mut Edit<'_>) -> bool {
-        let hash = edit.hash(member);
-        if self.members.find(hash, member).is_some() {
-            return false;
-        }
-        edit.put_element(hash, member, &[], true);
-        self.members.insert(hash, member, &[]);
-        self.members.compact(edit, |_, _| ());
-        true
-    }
-
-    fn remove(&mut self, member: &[u8], edit: &mut Edit<'_>) -> bool {
-        let hash = edit.hash(member);
-        let was_there = self.forget(hash, member);
-        if was_there {
-            edit.save_former(|former| former.put(hash, member, &[]));
-            edit.delete(hash, member);
-            self.members.merge_around(hash, edit);
-            self.members.compact(edit, |_, _| ());
-        }
-        was_there
-    }
-
-    /// Removes a member in memory only. True if it was there.
-    fn forget(&mut self, hash: u32, member: &[u8]) -> bool {
-        let Some((address, _)) = self.members.find(hash, member) else {
-            return false;
-        };
-        self.members.remove(hash, address);
-        true
-    }
-}
-
-impl Large for SetTable {
-    const ENCODING: Encoding = Encoding::Hashtable;
-
-    fn len(&self) -> usize {
-        self.members.len() + self.absent
-    }
-
-    fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + self.members.memory_bytes()
-    }
-
-    fn size(&self) -> Option<Size> {
-        Some(Size::new(self.content_bytes(), 0))
-    }
-
-    fn content_bytes(&self) -> usize {
-        self.members.arena().content_bytes()
-    }
-
-    fn meta(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(&(self.len() as u64).to_le_bytes());
-    }
-
-    fn load(meta: &[u8], elements: &mut Elements<'_>) -> Result<Self> {
-        let mut table = Self::gather(elements)?;
-        table.finish(meta)?;
-        Ok(table)
-    }
-
-    fn load_part(
-        meta: &[u8],
-        elements: &mut Elements<'_>,
-        missing: &Missing,
-    ) -> Result<Option<Self>> {
-        let mut table = Self::gather(elements)?;
-        table.absent = count_absent("set", meta, table.members.len())?;
-        table.complete.clone_from(&missing.complete);
-        Ok(Some(table))
-    }
-
-    fn missing_for(&self, draw: Draw) -> Vec<HashRange> {
-        let Drawn::Taken(taken) = draw.drawn else {
-            return draw.missing_of(self.len(), |random| {
-                Ok(self.draw(random)?.map(|(_, member)| member))
-            });
-        };
-        let mut numbers = DrawNumbers::of(draw);
-        let mut rest = self.clone();
-        for to_draw in (1..=taken).rev() {
-            let (hash, member) = match rest.draw(&mut || numbers.next()) {
-                Ok(Some((hash, member))) => (hash, member.to_vec()),
-                Ok(None) => break,
-                Err(missing) => return numbers.missing(missing, rest.len(), to_draw),
-            };
-            rest.forget(hash, &member);
-        }
-        Vec::new()
-    }
-
-    fn set_record(&mut self, key: &[u8], record: Option<&[u8]>) -> Result<()> {
-        let (hash, member) = split_key(key)?;
-        if record.is_none() {
-            self.forget(hash, member);
-        } else if self.members.find(hash, member).is_none() {
-            self.members.insert(hash, member, &[]);
-        }
-        Ok(())
-    }
-
-    fn finish(&mut self, meta: &[u8]) -> Result<()> {
-        check_len("set", meta, self.members.len())
-    }
-
-    fn write_all(&self, edit: &mut Edit<'_>) {
-        for Element { key: member, .. } in self.members.iter() {
-            edit.put(edit.hash(member), member, &[]);
-        }
-    }
-
-    fn write_span(&self, span: KeySpan<'_>, edit: &mut Edit<'_>) {
-        for (hash, element) in self.members.in_span(span) {
-            edit.put(hash, element.key, &[]);
-        }
-    }
-
-    fn tidy(&mut self, edit: &Edit<'_>) {
-        self.members.compact(edit, |_, _| ());
-    }
-
-    #[inline]
-    fn warm_cache(&self, step: LookupStage, hash: u32) {
-        self.members.warm_cache(step, hash);
-    }
-
-    fn visit_blocks(&self, visit: &mut dyn FnMut(Block)) {
-        self.members.visit_blocks(visit);
-    }
-
-    fn digest(&self) -> u64 {
-        let members = self.members.iter();
-        members.fold(0, |sum, member| sum.wrapping_add(digest(member.key)))
     }
 }
 
@@ -478,6 +414,7 @@ impl Collection for Set {
     fn from_flat(encoding: Encoding, bytes: Vec<u8>) -> Self {
         match encoding {
             Encoding::Intset => Self::Intset(Intset::from_bytes(bytes)),
+            Encoding::SetListpackEx => Self::ListpackEx(Listpack::from_bytes(bytes)),
             _ => Self::Listpack(Listpack::from_bytes(bytes)),
         }
     }
@@ -490,6 +427,7 @@ impl Collection for Set {
         match self {
             Self::Intset(intset) => Parts::Flat(Encoding::Intset, intset.into_bytes()),
             Self::Listpack(listpack) => Parts::Flat(Encoding::Listpack, listpack.into_bytes()),
+            Self::ListpackEx(triples) => Parts::Flat(Encoding::SetListpackEx, triples.into_bytes()),
             Self::Table(table) => Parts::Large(table),
         }
     }
@@ -497,12 +435,17 @@ impl Collection for Set {
     fn flat_ref(encoding: Encoding, bytes: &[u8]) -> SetRef<'_> {
         match encoding {
             Encoding::Intset => SetRef::Intset(IntsetRef::new(bytes)),
+            Encoding::SetListpackEx => SetRef::Expiring(Hash::flat_ref(encoding, bytes)),
             _ => SetRef::Listpack(ListpackRef::new(bytes)),
         }
     }
 
+    #[inline]
     fn large_ref(large: &SetTable) -> SetRef<'_> {
-        SetRef::Table(large, TableOrder::Any)
+        match large.0.next_expiry() {
+            Some(_) => SetRef::Expiring(Hash::large_ref(&large.0)),
+            None => SetRef::Table(large, TableOrder::Any),
+        }
     }
 
     fn is_vacant(&self) -> bool {
@@ -510,8 +453,8 @@ impl Collection for Set {
     }
 
     #[inline]
-    fn seen(set: Self::Ref<'_>, _: u64, order: TableOrder) -> Self::Ref<'_> {
-        set.in_order(order)
+    fn seen(set: Self::Ref<'_>, now_ms: u64, order: TableOrder) -> Self::Ref<'_> {
+        set.at(now_ms).in_order(order)
     }
 
     fn element_count(set: SetRef<'_>) -> usize {
@@ -523,33 +466,18 @@ impl Collection for Set {
     }
 
     fn value_digest(set: SetRef<'_>, hash: DigestFn) -> ValueDigest {
-        unordered(set.iter().map(|member| hash(&[&member.to_vec()])))
+        unordered(set.iter_expiring().map(|(member, at_ms)| match at_ms {
+            None => hash(&[&member.to_vec()]),
+            Some(at_ms) => hash(&[&member.to_vec(), &at_ms.to_le_bytes()]),
+        }))
     }
 
     fn write_rdb(set: SetRef<'_>, _: Dialect, out: &mut dyn Sink) -> u16 {
-        if let SetRef::Intset(intset) = set {
-            out.push(codec::SET_INTSET);
-            string::write(out, &intset.to_bytes());
-        } else {
-            out.push(codec::SET);
-            string::write_length(out, set.len());
-            set.iter().for_each(|member| codec::write_item(out, member));
-        }
-        codec::COMMON
+        rdb::write(out, set)
     }
 
     fn read_rdb(code: u8, input: &mut &[u8], _: Level) -> Option<Self::Decoded> {
-        let members = match code {
-            codec::SET => codec::strings(input, 1)?,
-            codec::SET_LISTPACK => codec::listpack(input)?,
-            codec::SET_INTSET => {
-                let bytes = string::read(input)?;
-                let numbers = IntsetRef::validate(&bytes)?.iter();
-                numbers.map(|number| Item::Int(number).to_vec()).collect()
-            }
-            _ => return None,
-        };
-        codec::are_different(members.iter()).then_some(members)
+        rdb::read(code, input)
     }
 }
 
@@ -614,6 +542,7 @@ mod tests {
                     }
                     Set::Intset(set) => prop_assert!(set.as_ref().len() <= intset),
                     Set::Listpack(set) => prop_assert!(set.as_ref().len() <= listpack),
+                    Set::ListpackEx(_) => unreachable!("no member expires"),
                 }
             }
         }
@@ -662,6 +591,7 @@ mod tests {
             match set {
                 Set::Intset(_) => Encoding::Intset,
                 Set::Listpack(_) => Encoding::Listpack,
+                Set::ListpackEx(_) => Encoding::SetListpackEx,
                 Set::Table(_) => Encoding::Hashtable,
             }
         };
