@@ -36,6 +36,7 @@ enum Operation {
 }
 
 const OR: Combine = |left, right| each(left, right, |a, b| a | b);
+const XOR: Combine = |left, right| each(left, right, |a, b| a ^ b);
 
 const OPERATIONS: [(&str, Operation); 8] = [
     (
@@ -43,10 +44,7 @@ const OPERATIONS: [(&str, Operation); 8] = [
         Operation::Of(|left, right| each(left, right, |a, b| a & b)),
     ),
     ("OR", Operation::Of(OR)),
-    (
-        "XOR",
-        Operation::Of(|left, right| each(left, right, |a, b| a ^ b)),
-    ),
+    ("XOR", Operation::Of(XOR)),
     ("NOT", Operation::Not),
     (
         "DIFF",
@@ -147,8 +145,13 @@ fn combined(
 
 /// The bits that exactly one source has.
 fn in_one(ctx: &mut WriteContext<'_, '_>, keys: &[&[u8]]) -> CommandResult<Vec<u8>> {
-    let (mut once, mut seen) = (Vec::new(), Vec::new());
-    for key in keys {
+    // Of two sources, an odd number is exactly one.
+    if keys.len() <= 2 {
+        return combined(ctx, keys, XOR);
+    }
+    let mut once = combined(ctx, &keys[..1], OR)?;
+    let mut seen = once.clone();
+    for key in &keys[1..] {
         let object = ctx.txn.lookup(key)?;
         let source = bits(object.as_ref())?;
         let len = once.len().max(source.len());

@@ -44,7 +44,7 @@ const SPREADS: [(u64, u32); 3] = [
 ];
 
 /// The ranks of eight registers.
-fn unpack(packed: &[u8]) -> [u8; 8] {
+fn unpack(packed: &[u8; BITS]) -> [u8; 8] {
     let mut word = [0; 8];
     word[..BITS].copy_from_slice(packed);
     let spread = |word: u64, (upper, by): (u64, u32)| word & !upper | (word & upper) << by;
@@ -56,10 +56,18 @@ fn unpack(packed: &[u8]) -> [u8; 8] {
 
 /// Raises `ranks` to those in the registers.
 pub(super) fn merge_into(ranks: &mut Ranks, registers: &[u8]) {
-    // Sixteen ranks fill a vector register.
-    let groups = registers.as_chunks::<{ 2 * BITS }>().0;
-    for (ranks, packed) in ranks.as_chunks_mut::<16>().0.iter_mut().zip(groups) {
-        let others = [unpack(&packed[..BITS]), unpack(&packed[BITS..])];
+    // The compiler vectorizes the two loops over a block, but not one loop that does both.
+    const WORDS: usize = 128;
+    let (blocks, mut others) = (registers.as_chunks::<{ WORDS * BITS }>().0, [[0; 8]; WORDS]);
+    for (ranks, block) in ranks
+        .as_chunks_mut::<{ WORDS * 8 }>()
+        .0
+        .iter_mut()
+        .zip(blocks)
+    {
+        for (others, packed) in others.iter_mut().zip(block.as_chunks().0) {
+            *others = unpack(packed);
+        }
         for (rank, other) in ranks.iter_mut().zip(others.as_flattened()) {
             *rank = (*rank).max(*other);
         }
