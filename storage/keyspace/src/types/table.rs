@@ -479,7 +479,7 @@ impl<T> Table<T> {
     }
 
     /// The segments that hold the hashes from `first` to `last`, in ascending order of hashes.
-    pub(super) fn segments_between(
+    pub(crate) fn segments_between(
         &self,
         first: u32,
         last: u32,

@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use siphasher::sip::SipHasher13;
+use smallvec::SmallVec;
 use storage::engine::Scan;
 use storage::ids::{DbIndex, SLOT_COUNT};
 use storage::{Result, keys};
@@ -18,7 +19,6 @@ use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{self, ParsedKey, PhysicalDb, RecordKey, Stored};
 use crate::dataset::memory::entry::Entry;
-use crate::dataset::memory::slots::SlotTable;
 use crate::dataset::object::Object;
 
 /// A key that a walk has found. It may have expired.
@@ -38,7 +38,7 @@ impl WalkedKey<'_> {
 }
 
 /// Keys with the same hash, in order of their bytes.
-pub(crate) type HashGroup<'a> = Vec<WalkedKey<'a>>;
+pub(crate) type HashGroup<'a> = SmallVec<WalkedKey<'a>, 1>;
 
 /// Which keys of a slot to walk, and at what time.
 #[derive(Clone, Copy)]
@@ -129,44 +129,51 @@ pub(crate) fn walk_slot_with<'a>(
     mut visit: impl FnMut(u32, &mut HashGroup<'a>) -> ControlFlow<()>,
 ) -> Result<ControlFlow<()>> {
     let database = dataset.database(range.db);
-    let slot = database.slot(range.from.slot);
-    let mut memory = slot
-        .into_iter()
-        .flat_map(|slot| in_memory(slot, range))
-        .peekable();
-    let mut disk = None;
-    if !database.is_complete(range.from.slot) {
-        disk = Some(SlotOnDisk::new(dataset, range, shared)?);
+    let mut disk = match database.is_complete(range.from.slot) {
+        true => None,
+        false => Some(Box::new(SlotOnDisk::new(dataset, range, shared)?)),
+    };
+    // A walk of all keys comes here for each slot, which often has only one key. So nothing is allocated for a short table.
+    let (mut group, mut ordered) = (HashGroup::new(), SmallVec::<(u32, &Entry), 64>::new());
+    let hashes = range.from.hash..=range.last_hash;
+    if let Some(table) = database.slot(range.from.slot) {
+        for segment in table.segments_between(range.from.hash, range.last_hash) {
+            ordered.clear();
+            for (hash, entry) in segment.hashed().filter(|(hash, _)| hashes.contains(hash)) {
+                ordered.push((hash, entry));
+            }
+            ordered.sort_unstable_by_key(|(hash, _)| *hash);
+            for same in ordered.chunk_by(|a, b| a.0 == b.0) {
+                let &[(hash, _), ..] = same else { continue };
+                group.clear();
+                if let Some(disk) = &mut disk {
+                    if disk.visit_before(Some(hash), &mut visit)?.is_break() {
+                        return Ok(ControlFlow::Break(()));
+                    }
+                    disk.take(hash, &mut group)?;
+                }
+                for (_, entry) in same {
+                    group.push(WalkedKey {
+                        key: Cow::Borrowed(entry.key()),
+                        object: Object::memory(entry, range.now_ms),
+                    });
+                }
+                sort(&mut group);
+                if visit(hash, &mut group).is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+            }
+        }
     }
-    let mut group = HashGroup::new();
-    loop {
-        let cold_hash = disk
-            .as_ref()
-            .and_then(|cold| cold.next.as_ref())
-            .map(|(hash, _)| *hash);
-        let memory_hash = memory.peek().map(|(hash, _)| *hash);
-        let Some(hash) = memory_hash.into_iter().chain(cold_hash).min() else {
-            return Ok(ControlFlow::Continue(()));
-        };
-        group.clear();
-        while let Some((_, entry)) = memory.next_if(|(at, _)| *at == hash) {
-            group.push(WalkedKey {
-                key: Cow::Borrowed(entry.key()),
-                object: Object::memory(entry, range.now_ms),
-            });
-        }
-        while let Some(cold) = &mut disk
-            && let Some((_, found)) = cold.next.take_if(|(at, _)| *at == hash)
-        {
-            group.push(found);
-            cold.advance()?;
-        }
-        if group.len() > 1 {
-            group.sort_unstable_by(|a, b| a.key.cmp(&b.key));
-        }
-        if visit(hash, &mut group).is_break() {
-            return Ok(ControlFlow::Break(()));
-        }
+    disk.map_or(Ok(ControlFlow::Continue(())), |mut disk| {
+        disk.visit_before(None, &mut visit)
+    })
+}
+
+#[inline]
+fn sort(group: &mut HashGroup<'_>) {
+    if group.len() > 1 {
+        group.sort_unstable_by(|a, b| a.key.cmp(&b.key));
     }
 }
 
@@ -181,30 +188,6 @@ pub(crate) fn for_each<'a>(
         ControlFlow::Continue(())
     })?;
     Ok(())
-}
-
-/// The entries of a slot with their hashes, in that order, sorted segment by segment.
-pub(crate) fn in_memory(slot: &SlotTable, range: Range) -> impl Iterator<Item = (u32, &Entry)> {
-    let hashes = range.from.hash..=range.last_hash;
-    slot.segments_from(range.from.hash)
-        .map_while(move |segment| {
-            let mut entries: Vec<(u32, &Entry)> = segment
-                .hashed()
-                .filter(|(hash, _)| hashes.contains(hash))
-                .collect();
-            // A segment without a match ends the walk once the segments lie beyond the last hash.
-            if entries.is_empty()
-                && segment
-                    .hashed()
-                    .next()
-                    .is_some_and(|(hash, _)| hash > range.last_hash)
-            {
-                return None;
-            }
-            entries.sort_unstable_by_key(|(hash, _)| *hash);
-            Some(entries)
-        })
-        .flatten()
 }
 
 /// The keys of a slot that are only on disk, in order.
@@ -246,6 +229,34 @@ impl<'a> SlotOnDisk<'a> {
         };
         cold.advance()?;
         Ok(cold)
+    }
+
+    /// Visits the remaining keys whose hashes are below `end`, or all of them.
+    fn visit_before(
+        &mut self,
+        end: Option<u32>,
+        visit: &mut dyn FnMut(u32, &mut HashGroup<'a>) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>> {
+        while let Some((hash, _)) = self.next
+            && end.is_none_or(|end| hash < end)
+        {
+            let mut group = HashGroup::new();
+            self.take(hash, &mut group)?;
+            sort(&mut group);
+            if visit(hash, &mut group).is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Moves the next keys to `group`, as long as they have this hash.
+    fn take(&mut self, hash: u32, group: &mut HashGroup<'a>) -> Result<()> {
+        while let Some((_, found)) = self.next.take_if(|(at, _)| *at == hash) {
+            group.push(found);
+            self.advance()?;
+        }
+        Ok(())
     }
 
     fn object(&self, at: Position, stored: Stored) -> Result<Object<'a>> {

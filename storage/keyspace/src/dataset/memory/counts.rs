@@ -145,8 +145,11 @@ impl SlotCounts {
                 continue;
             }
             let rest = self.per_slot.get(at..at - in_chunk + CHUNK_SLOTS)?;
-            if let Some(skip) = rest.iter().position(|&count| count > 0) {
-                return u16::try_from(at + skip).ok();
+            // The compiler tests a whole group with vector instructions.
+            let is_unused = |group: &&[u32; 16]| group.iter().fold(0, |all, it| all | it) == 0;
+            let unused = 16 * rest.as_chunks().0.iter().take_while(is_unused).count();
+            if let Some(skip) = rest.iter().skip(unused).position(|&count| count > 0) {
+                return u16::try_from(at + unused + skip).ok();
             }
             at += rest.len();
         }
