@@ -4,7 +4,7 @@
 //! ([`super::spec::Command::probe`]), which runs first. The probe replies only when it is certain that nothing would change. It leaves all
 //! doubtful cases, including errors, to the write itself.
 
-use keyspace::dataset::Object;
+use keyspace::dataset::{Digest, Object};
 use keyspace::types::{Item, Kind};
 use resp::Writer;
 
@@ -22,6 +22,8 @@ pub enum Unchanged {
     EmptyArray,
     /// False, which is 0 in RESP2.
     False,
+    /// The digest of a script.
+    Digest(Digest),
 }
 
 impl Unchanged {
@@ -32,6 +34,7 @@ impl Unchanged {
             Self::Null => out.null(),
             Self::EmptyArray => out.array(0),
             Self::False => out.boolean(false),
+            Self::Digest(digest) => out.bulk(hex::encode(digest).as_bytes()),
         }
     }
 }

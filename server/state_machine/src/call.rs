@@ -114,7 +114,7 @@ pub struct ReadEffects {
     pub caller: Caller,
     /// The names by which scripts call commands.
     pub renames: Renames,
-    /// The databases that scripts may select.
+    /// The databases that scripts may select, and that probes may accept.
     pub databases: DbCount,
     /// A script calls the command.
     pub in_script: bool,
@@ -269,7 +269,12 @@ impl<'a> Call<'a> {
                 Ran::Answered
             }
             _ => {
-                let unchanged = self.unchanged(&context)?;
+                // The write itself reports a database that does not exist.
+                let is_valid = effects
+                    .databases
+                    .check(self.command.spec.databases, self.args)
+                    .is_ok();
+                let unchanged = self.unchanged(&context)?.filter(|_| is_valid);
                 match (context.view.take_unread(), unchanged) {
                     (Some(unread), _) => return Ok(Ran::Needs(unread)),
                     (None, Some(answer)) if !context.view.has_refused_load() => {

@@ -90,6 +90,37 @@ fn no_op_pipelines_bypass_the_log_again_after_a_real_write() {
     });
 }
 
+#[test]
+fn a_loaded_script_and_a_missing_key_to_move_need_no_entry() {
+    let (server, _dir) =
+        Server::start_temporary(&["--slowlog-log-slower-than", "0", "--databases", "4"]);
+    let mut client = server.client();
+    let mut run = |args: &[&str]| {
+        let reply = client.text(args);
+        let newest = client.call(&["SLOWLOG", "STAGES", "1"]).expect("a reply");
+        (reply, format!("{newest:?}").contains("append-us"))
+    };
+    let (load, digest) = (
+        ["SCRIPT", "LOAD", "return 1"],
+        "e0e1f9fabfc9d4800c877a703b823ac0578ff8db",
+    );
+    // EVAL keeps a script only until it is evicted.
+    run(&["EVAL", "return 1", "0"]);
+    assert_eq!(run(&load), (digest.to_owned(), true));
+    assert_eq!(run(&load), (digest.to_owned(), false));
+    run(&["SCRIPT", "FLUSH"]);
+    assert_eq!(run(&load), (digest.to_owned(), true));
+
+    assert_eq!(run(&["MOVE", "k", "3"]), ("0".to_owned(), false));
+    assert_eq!(run(&["MOVE", "k", "4"]).0, "ERR DB index is out of range");
+    assert_eq!(
+        run(&["MOVE", "k", "0"]).0,
+        "ERR source and destination objects are the same"
+    );
+    run(&["SET", "k", "v"]);
+    assert_eq!(run(&["MOVE", "k", "3"]), ("1".to_owned(), true));
+}
+
 /// Sends these lines as one pipeline, and returns the bytes of the replies.
 fn raw_replies(server: &Server, lines: &[String]) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", server.port())).expect("a connection");

@@ -128,6 +128,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .options_since(REDIS_8_12)
         .cost(Cost::Of(cost::copy))
         .selecting(needs::key_itself)
+        .probe(rename::NOTHING_TO_MOVE)
         .time(Time::Long)
         .fast()
         .databases(&DbUse::MOVE),

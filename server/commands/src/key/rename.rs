@@ -12,6 +12,7 @@ use crate::context::WriteContext;
 use crate::effects::{Effects, Write, rules};
 use crate::error::{CommandError, CommandResult};
 use crate::links;
+use crate::unchanged::{Probe, Unchanged};
 
 /// RENAME key newkey
 pub(super) fn rename(
@@ -193,6 +194,12 @@ pub(super) fn move_effects(
     }
     Ok(())
 }
+
+/// MOVE: the key does not exist.
+pub(super) const NOTHING_TO_MOVE: Probe = Probe::new(3, |ctx, args| {
+    let is_valid = db_index(&mut Args::after(args, 1)).is_ok_and(|db| db != ctx.view.db());
+    Ok((is_valid && !ctx.view.exists(args[1])?).then_some(Unchanged::Integer(0)))
+});
 
 /// Sends the event of a key in another database.
 fn notify_in(ctx: &mut WriteContext<'_, '_>, db: DbIndex, kind: &'static str, key: &[u8]) {

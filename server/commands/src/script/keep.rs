@@ -14,6 +14,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::reply::help_lines;
 use crate::spec::{DataCommand, DataHandler, Flags, Group, WriteFn};
 use crate::spread::Spread;
+use crate::unchanged::{Probe, Unchanged};
 
 /// The subcommands.
 pub(super) static SCRIPT: &[DataCommand] = &[
@@ -28,6 +29,7 @@ pub(super) static SCRIPT: &[DataCommand] = &[
         .flags(Flags::LOADING.with(Flags::STALE)),
     unkeyed(docs::SCRIPT_LOAD, 3, load)
         .effects(rules::nothing)
+        .probe(Probe::new(3, is_loaded))
         .flags(Flags::NOSCRIPT.with(Flags::STALE)),
     DataCommand::free(docs::SCRIPT_SHOW, 3, Group::Scripting, show)
         .flags(Flags::NOSCRIPT.with(Flags::STALE))
@@ -65,6 +67,13 @@ fn load(
     }
     out.bulk(hex::encode(digest).as_bytes());
     Ok(())
+}
+
+/// The probe of SCRIPT LOAD. In a sharded cluster, the command also has to bring the script to the other Regions.
+fn is_loaded(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option<Unchanged>> {
+    let (dataset, digest) = (ctx.view.dataset(), digest(args[2]));
+    let is_loaded = !dataset.shard().is_sharded() && dataset.programs().is_loaded(&digest);
+    Ok(is_loaded.then_some(Unchanged::Digest(digest)))
 }
 
 /// SCRIPT EXISTS sha1 [sha1 ...]
