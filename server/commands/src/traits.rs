@@ -542,6 +542,24 @@ impl DataCommand {
             Time::LongIf(takes_long) => takes_long(args),
         }
     }
+
+    /// Whether a write goes through at most two values, and so can only take long if one of them is large or on disk.
+    pub fn is_bounded_by_its_values(&self, args: &[&[u8]]) -> bool {
+        // The others may allocate or compute as much as a number among their arguments says.
+        let is_plain = matches!(
+            self.spec.group,
+            Group::Generic
+                | Group::Hash
+                | Group::List
+                | Group::Set
+                | Group::SortedSet
+                | Group::Stream
+        );
+        is_plain
+            && self.spec.flags.has(Flags::WRITE)
+            && self.traits.payload.is_none()
+            && (1..=2).contains(&self.spec.keys.positions(args).take(3).count())
+    }
 }
 
 #[cfg(test)]
@@ -566,6 +584,8 @@ mod tests {
             "lpop k",
             "lpop k 100",
             "zmpop 2 a b min count 10",
+            "blmpop 0 1 k left",
+            "bzmpop 0 2 a b min count 10",
             "spop k",
             "hset k f v",
             "zadd k 1 m",
@@ -585,6 +605,8 @@ mod tests {
             "lpop k 1000000",
             "spop k 1000000",
             "lmpop 1 k left count 101",
+            "blmpop 0 1 k left count 101",
+            "bzmpop 0 1 k min count 101",
             "zpopmin k 1000000",
             "xadd k maxlen 0 * f v",
             "xautoclaim k g c 0 0 count 1000000",
@@ -605,6 +627,27 @@ mod tests {
         ];
         for command in long {
             assert!(is(command), "{command}");
+        }
+    }
+
+    #[test]
+    fn only_writes_of_few_plain_values_are_bounded_by_them() {
+        for (command, expected) in [
+            ("move k 1", true),
+            ("rename a b", true),
+            ("ltrim k 0 1", true),
+            ("xadd k maxlen 0 * f v", true),
+            ("sunionstore a b c", false),
+            ("restore k 0 payload", false),
+            ("setbit k 4294967295 1", false),
+            ("srandmember k -1000000000", false),
+            ("flushall", false),
+        ] {
+            let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+            let Lookup::Found { command: row, .. } = data_commands().find(&args) else {
+                panic!("{command} is no data command");
+            };
+            assert_eq!(row.is_bounded_by_its_values(&args), expected, "{command}");
         }
     }
 }

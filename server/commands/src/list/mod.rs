@@ -102,6 +102,7 @@ pub static COMMANDS: &[DataCommand] = &[
     .since(TRANSACTIONS),
     DataCommand::write(docs::BLMPOP, -5, LIST, AFTER_TIMEOUT, blocking::blmpop)
         .effects(rules::popped)
+        .time(Time::LongIf(args::has_large_count))
         .selecting(needs::ends_after_timeout)
         .waits(blocking::FOR_COUNTED)
         .since(TRANSACTIONS),

@@ -178,6 +178,7 @@ pub static COMMANDS: &[DataCommand] = &[
     .selecting(needs::highest_of_each),
     DataCommand::write(docs::BZMPOP, -5, ZSET, AFTER_TIMEOUT, blocking::bzmpop)
         .effects(rules::popped)
+        .time(Time::LongIf(args::has_large_count))
         .selecting(needs::ends_after_timeout)
         .waits(blocking::FOR_COUNTED)
         .since(TRANSACTIONS),

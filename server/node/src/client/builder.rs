@@ -65,6 +65,8 @@ pub(super) struct BatchBuilder {
     takes_long: bool,
     /// On a single node, no other node waits for the thread that executes a script, and most scripts are quick.
     is_alone: bool,
+    /// On a single node: no collection is large, and no key is on disk.
+    are_values_small: bool,
     lacks_replicas: bool,
     databases: DbCount,
     /// There are fewer databases than usual, and a command may name one.
@@ -103,6 +105,8 @@ impl BatchBuilder {
             renames: shared.registry.renames().for_request(),
             ..Self::default()
         };
+        builder.are_values_small =
+            builder.is_alone && !builder.may_be_cold && !shared.regions.root().has_large_keys();
         if session.fieldsets.memory_bytes() > 0 {
             *builder.fieldsets_mut(shared) = session.fieldsets.clone();
         }
@@ -151,7 +155,8 @@ impl BatchBuilder {
         let is_quick = || {
             self.is_alone
                 && (matches!(command.traits.time, Time::SeldomLong)
-                    || (call.runs_script() && self.expected <= QUICK_SCRIPTS))
+                    || (call.runs_script() && self.expected <= QUICK_SCRIPTS)
+                    || (self.are_values_small && command.is_bounded_by_its_values(args)))
         };
         self.takes_long |= command.takes_long(args) && !is_quick();
         self.needs_level = self.needs_level.max(command.needs_level(args));
