@@ -197,6 +197,9 @@ pub const CHANGE_STREAMS: Level = Level(18);
 /// From here on entries hold the commands, values and corrections of Redis 8.12 and Valkey 9.2, and members of sets may expire.
 pub const REDIS_8_12: Level = Level(18);
 
+/// From here on the request of a blocking command may carry the writes that follow it in its pipeline.
+pub const TRAILING_WRITES: Level = Level(18);
+
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

@@ -222,6 +222,11 @@ impl<H: Copy> Command<H> {
         self
     }
 
+    /// See [`Blocking::put_back`].
+    pub fn put_back(&self) -> Option<PutBackFn> {
+        self.traits.waits.as_ref()?.put_back
+    }
+
     /// The timeout of a request in milliseconds, 0 for none. `None` if the request does not block.
     #[inline]
     pub fn timeout_ms(&self, args: &[&[u8]]) -> Option<u64> {

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use tests::process::{Client, Cluster, until};
+use resp::Frame;
+use tests::process::{Client, Cluster, Server, until};
 
 /// How many clients of all nodes wait at the leader.
 fn waiting(cluster: &Cluster) -> usize {
@@ -103,4 +104,133 @@ fn a_wait_survives_the_loss_of_the_leader() {
     let served: BTreeSet<String> = served.collect();
     assert_eq!(served.into_iter().collect::<String>(), "abcd");
     assert_eq!(client.text(&["EXISTS", "l"]), "0");
+}
+
+/// Waits until the writes after a pop at `node` may share its entry. That needs the newest feature level, and all keys in memory.
+pub(crate) fn until_pops_share_an_entry(node: &Server, leader: &Server) {
+    let mut client = node.client();
+    until("two pops share an entry", || {
+        client.text(&["RPUSH", "pair", "a", "b"]);
+        let before = last_index(leader);
+        replies(&mut client, &["BLPOP pair 1"; 2]);
+        (last_index(leader) == before + 1).then_some(())
+    });
+}
+
+/// The same for all nodes. Returns the place of the leader.
+fn until_pops_share_entries(cluster: &Cluster) -> usize {
+    let leader = cluster.leader(None);
+    for node in &cluster.nodes {
+        until_pops_share_an_entry(node, &cluster.nodes[leader]);
+    }
+    leader
+}
+
+fn last_index(node: &Server) -> u64 {
+    node.client().info_number("raft", "raft_last_index")
+}
+
+/// The next reply, as words.
+fn words(client: &mut Client) -> String {
+    fn of(frame: &Frame) -> String {
+        match (frame, frame.as_slice(), frame.as_str()) {
+            (Frame::Integer(number), ..) => number.to_string(),
+            (_, Some(items), _) => Vec::from_iter(items.iter().map(of)).join(" "),
+            (_, _, text) => text.unwrap_or("(nil)").to_owned(),
+        }
+    }
+    of(&client.reply().expect("a reply"))
+}
+
+/// Sends a pipeline, and returns the [`words`] of its replies.
+pub(crate) fn replies(client: &mut Client, pipeline: &[&str]) -> Vec<String> {
+    client.send_line(&pipeline.join("\r\n"));
+    pipeline.iter().map(|_| words(client)).collect()
+}
+
+#[test]
+fn ready_blocking_commands_of_a_pipeline_share_entries() {
+    let cluster = Cluster::start(&[]);
+    let leader = &cluster.nodes[until_pops_share_entries(&cluster)];
+    let steps = [
+        ("RPUSH l a b c", "3"),
+        ("BLPOP none l 0", "l a"),
+        ("BLMOVE l m RIGHT LEFT 0", "c"),
+        (
+            "INCR l",
+            "WRONGTYPE Operation against a key holding the wrong kind of value",
+        ),
+        ("BLMPOP 0 1 l LEFT COUNT 5", "l b"),
+        ("ZADD z 1 x", "1"),
+        ("BZPOPMIN z 0", "z x 1"),
+        ("BRPOP m 0", "m c"),
+    ];
+    let (pipeline, expected): (Vec<_>, Vec<_>) = steps.repeat(12).into_iter().unzip();
+    for node in &cluster.nodes {
+        let (mut client, before) = (node.client(), last_index(leader));
+        client.text(&["CONFIG", "RESETSTAT"]);
+        assert_eq!(replies(&mut client, &pipeline), expected);
+        let entries = last_index(leader) - before;
+        assert!(entries < 10, "{entries} entries");
+        let counted = client.info("commandstats", "cmdstat_bzpopmin");
+        assert!(counted.starts_with("calls=12,"), "{counted}");
+    }
+    // Every replica has executed the same commands.
+    for node in &cluster.nodes {
+        let mut client = node.client();
+        client.text(&["READONLY"]);
+        client.wait_for_text(&["EXISTS", "l", "m", "z"], "0");
+    }
+}
+
+#[test]
+fn the_writes_after_a_blocked_command_wait_for_it() {
+    let cluster = Cluster::start(&[]);
+    let mut other = cluster.nodes[until_pops_share_entries(&cluster)].client();
+    for node in &cluster.nodes {
+        let mut client = node.client();
+        other.text(&["DEL", "done"]);
+        other.text(&["RPUSH", "l", "a"]);
+        let step = "BLPOP l 0\r\nINCR done\r\n";
+        client
+            .send(format!("{}BLPOP l 0.01\r\nINCR done\r\n", step.repeat(3)).as_bytes())
+            .expect("sent");
+        for (done, popped, pushed) in [("1", "l a", "b"), ("2", "l b", "c")] {
+            assert_eq!([words(&mut client), words(&mut client)], [popped, done]);
+            until("it waits", || (waiting(&cluster) == 1).then_some(()));
+            assert_eq!(other.text(&["GET", "done"]), done);
+            other.text(&["RPUSH", "l", pushed]);
+        }
+        assert_eq!(
+            [(); 4].map(|()| words(&mut client)),
+            ["l c", "3", "(nil)", "4"]
+        );
+    }
+}
+
+#[test]
+fn the_writes_after_a_ready_pop_do_not_overtake_a_blocked_client() {
+    let cluster = Cluster::start(&[]);
+    until_pops_share_entries(&cluster);
+    for node in &cluster.nodes {
+        let mut client = node.client();
+        client.text(&["RPUSH", "ready", "r"]);
+        let blocked = wait(&cluster, 0, &["BLPOP", "l", "0"]);
+        let pipeline = ["BLPOP ready 0", "RPUSH l a", "LPOP l"];
+        assert_eq!(replies(&mut client, &pipeline), ["ready r", "1", "(nil)"]);
+        assert_eq!(blocked.join().expect("no panic"), ["l", "a"]);
+    }
+}
+
+#[test]
+fn a_blocking_read_in_a_pipeline_waits_only_without_data() {
+    let (server, _dir) = Server::start_temporary(&[]);
+    let (mut client, mut other) = (server.client(), server.client());
+    other.text(&["XADD", "s", "1-1", "f", "v"]);
+    let reads = ["0", "+", "$", "1-1"].map(|id| format!("XREAD BLOCK 0 STREAMS s {id}\r\n"));
+    client.send(reads.concat().as_bytes()).expect("sent");
+    assert_eq!([words(&mut client), words(&mut client)], ["s 1-1 f v"; 2]);
+    other.wait_for_info("raft", "raft_waiting_clients", "1");
+    other.text(&["XADD", "s", "2-1", "f", "w"]);
+    assert_eq!([words(&mut client), words(&mut client)], ["s 2-1 f w"; 2]);
 }

@@ -9,6 +9,8 @@ use resp::Frame;
 use rustix::process::Signal;
 use tests::process::{Client, Cluster, Proxies, Rule, Server, until};
 
+use crate::blocking::until_pops_share_an_entry;
+
 /// Waits until this many clients of all nodes are in the leader's queue.
 fn until_waiting(leader: &Server, clients: usize) {
     let mut leader = leader.client();
@@ -130,6 +132,33 @@ fn an_element_popped_for_a_disconnected_client_is_put_back() {
             producer.text(&["DEL", "k"]);
         }
     }
+}
+
+/// A pipeline that takes three of the jobs a, b, c and d from `k`, and counts itself in `runs`.
+const PIPELINE: &str = "BLPOP k 0\r\nINCR runs\r\nBLPOP k 0\r\nBRPOP k 0";
+
+/// Waits until [`PIPELINE`] has run once, and its jobs are back in their order.
+fn until_pipeline_is_put_back(node: &Server) {
+    let mut client = node.client();
+    client.wait_for_text(&["GET", "runs"], "1");
+    client.wait_for_text(&["LLEN", "k"], "4");
+    assert_eq!(
+        client.lines(&["LRANGE", "k", "0", "-1"]),
+        ["a", "b", "c", "d"]
+    );
+}
+
+#[test]
+fn all_pops_of_a_pipeline_are_put_back_for_a_disconnected_client() {
+    let (server, _dir) = Server::start_temporary(&[]);
+    until_pops_share_an_entry(&server, &server);
+    let mut worker = server.client();
+    assert_eq!(worker.text(&["RPUSH", "k", "a", "b", "c", "d"]), "4");
+    server.pause();
+    worker.send_line(PIPELINE);
+    drop(worker);
+    server.go_on();
+    until_pipeline_is_put_back(&server);
 }
 
 #[test]
@@ -304,6 +333,37 @@ fn a_former_leader_puts_back_the_jobs_that_it_could_not_deliver() {
     for [.., count] in POPS {
         until_in_queue(&cluster.nodes[former], count);
     }
+}
+
+#[test]
+fn a_pipeline_of_pops_with_an_unknown_outcome_is_put_back_and_not_repeated() {
+    let proxies = Proxies::default();
+    let cluster = start_behind(&proxies, &[]);
+    let (former, mut worker) = until("the followers commit the pipeline", || {
+        proxies.heal();
+        let leader = cluster.leader(None);
+        until_pops_share_an_entry(&cluster.nodes[leader], &cluster.nodes[leader]);
+        let mut worker = cluster.nodes[leader].client();
+        worker.text(&["DEL", "k", "runs"]);
+        (worker.text(&["RPUSH", "k", "a", "b", "c", "d"]) == "4").then_some(())?;
+        let cut = Rule {
+            cut: true,
+            ..Rule::default()
+        };
+        towards(&proxies, leader, cut);
+        worker.send_line(PIPELINE);
+        let mut other = cluster.nodes[(leader + 1) % 3].client();
+        let left = until("the others have a leader", || {
+            other.text(&["LLEN", "k"]).parse::<u8>().ok()
+        });
+        (left == 1).then_some((leader, worker))
+    });
+    for _ in PIPELINE.lines() {
+        let reply = format!("{:?}", worker.reply());
+        assert!(reply.contains("UNCERTAIN"), "{reply}");
+    }
+    proxies.heal();
+    until_pipeline_is_put_back(&cluster.nodes[former]);
 }
 
 #[test]

@@ -12,6 +12,7 @@
 use std::cell::{Cell, OnceCell};
 use std::future::poll_fn;
 use std::io;
+use std::iter::once;
 use std::net::Shutdown;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::pin::pin;
@@ -40,6 +41,7 @@ use super::read_ahead::{CLOSE_AFTER, ClientStream, InputEnd};
 use super::runner::{PipelineRunner, note_sent};
 use crate::region::batch::CommandBatch;
 use crate::region::failure::{self, Failure};
+use crate::route::{TrailingWrites, replies};
 use crate::services::{Shared, users};
 
 /// The fraction of its timeout after which a client gets the null reply. Client libraries give up at the full timeout: redis-py after 5 s,
@@ -59,8 +61,9 @@ enum Ending {
 }
 
 impl<'c> PipelineRunner<'c> {
-    /// Runs a command that may wait. Returns false if it has done nothing, because its [users](Self::unconfirmed) were not confirmed.
-    pub(super) async fn run_blocking(&mut self, at: usize, first: &Passed<'_, 'c>) -> bool {
+    /// Runs a command that may wait, and perhaps the writes after it. Returns the number of commands that are done: 0 if the
+    /// [users](Self::unconfirmed) were not confirmed.
+    pub(super) async fn run_blocking(&mut self, at: usize, first: &Passed<'c, 'c>) -> usize {
         let shared = self.shared;
         let (mark, id) = (self.out.len(), first.entry.id);
         let client = Arc::clone(&self.session.client);
@@ -71,6 +74,11 @@ impl<'c> PipelineRunner<'c> {
             self.has_written.set(true);
         }
         let (final_read, unconfirmed) = (OnceCell::new(), Cell::new(self.unconfirmed));
+        let chosen = self.trailing_writes(at, first);
+        let (trailing, later_ids) = match chosen.as_deref() {
+            Some((trailing, ids)) => (Some(trailing), &ids[..]),
+            None => (None, &[][..]),
+        };
         let answered = {
             let _waits = client.blocked.begin(first.timeout_ms() != Some(0));
             let waits = WaitingConnection {
@@ -80,24 +88,24 @@ impl<'c> PipelineRunner<'c> {
                 unconfirmed: &unconfirmed,
                 is_refused: Cell::new(false),
                 final_read: &final_read,
+                trailing,
             };
             let outcome = waits.wait_beside(self.stream, first).await;
             match waits.settle(self.stream, first, outcome).await {
                 WaitCleanup::Answer(outcome) => {
                     outcome.map(|reply| reply.ok_or(client.blocked.has_error()))
                 }
-                WaitCleanup::Sent(bytes) => {
-                    self.count_wait(id, at, bytes, None);
-                    return true;
+                WaitCleanup::Sent(replies) => {
+                    return self.count_wait((id, later_ids), at, &replies, None);
                 }
                 WaitCleanup::Close => {
                     self.session.closing = true;
-                    return true;
+                    return 1;
                 }
             }
         };
         match (self.unconfirmed, &answered) {
-            (Some(_), Err(failure)) if *failure == Failure::unconfirmed_users() => return false,
+            (Some(_), Err(failure)) if *failure == Failure::unconfirmed_users() => return 0,
             (Some(_), _) if unconfirmed.get().is_none() => self.session.login.confirm(),
             (Some(_), Ok(Ok(response))) => self.confirm_login_by(response),
             _ => {}
@@ -119,25 +127,41 @@ impl<'c> PipelineRunner<'c> {
                 Some(error) => {
                     users::follow(shared, self.session, false);
                     self.refuse(&first.args, &error);
-                    return true;
+                    return 1;
                 }
                 None => out.null_array(),
             },
             Ok(Err(true)) => out.error("UNBLOCKED client unblocked via CLIENT UNBLOCK"),
-            Err(failure) => out.error(&failure::text(&failure)),
+            Err(failure) => {
+                // Writes that may have been executed must not be sent again.
+                let in_doubt = trailing.filter(|_| failure == Failure::Unknown);
+                let commands = in_doubt.map_or(1, TrailingWrites::sent_commands);
+                out.raw(&failure::replies(&failure, commands));
+            }
         }
-        if self.out[mark..].starts_with(b"-") {
-            let error = &self.out[mark..];
-            shared.store.counters.add_error(Some(id), false, error);
-        }
-        self.count_wait(id, at, self.out.len() - mark, times);
-        true
+        let out = std::mem::take(self.out);
+        let answered = self.count_wait((id, later_ids), at, &out[mark..], times);
+        *self.out = out;
+        answered
     }
 
-    fn count_wait(&mut self, id: usize, at: usize, reply_bytes: usize, times: Option<WriteTimes>) {
-        self.batch_stats.push(id, reply_bytes);
+    /// Counts the blocking command `id`, and those of its trailing writes that have a reply. Returns their number.
+    fn count_wait(
+        &mut self,
+        (id, later_ids): (usize, &[usize]),
+        at: usize,
+        encoded: &[u8],
+        times: Option<WriteTimes>,
+    ) -> usize {
+        let mut answered = 0;
+        for (id, reply) in once(&id).chain(later_ids).zip(replies::iter(encoded)) {
+            self.push_reply(*id, reply);
+            answered += 1;
+        }
+        self.show_requests(at + 1..at + answered);
         let batch = self.batch_stats.stop_clock_for_wait(times);
         self.count_from(&batch, at);
+        answered.max(1)
     }
 }
 
@@ -157,8 +181,8 @@ type BlockingResult = Result<Option<RaftCmdResponse>, Failure>;
 enum WaitCleanup {
     /// Send this outcome to the client.
     Answer(BlockingResult),
-    /// A reply of this many bytes was sent.
-    Sent(usize),
+    /// These replies were sent.
+    Sent(Bytes),
     /// Close the connection without a reply. No element stays popped for the client.
     Close,
 }
@@ -174,6 +198,7 @@ struct WaitingConnection<'w> {
     is_refused: Cell<bool>,
     /// For a read with a [cursor](commands::waiting::ReadCursor): the read that replaces the null reply.
     final_read: &'w OnceCell<Box<CommandBatch>>,
+    trailing: Option<&'w TrailingWrites>,
 }
 
 impl WaitingConnection<'_> {
@@ -260,20 +285,22 @@ impl WaitingConnection<'_> {
             _ if is_closed => return WaitCleanup::Close,
             outcome => return WaitCleanup::Answer(outcome),
         };
-        let is_only_copy = first
-            .command
-            .traits
-            .waits
-            .is_some_and(|it| it.put_back.is_some());
+        let is_only_copy = first.command.put_back().is_some()
+            || self
+                .trailing
+                .is_some_and(|it| it.have_taken_only_copy(&response));
         if !is_closed && (!is_only_copy || !has_hung_up(stream.socket())) {
             return WaitCleanup::Answer(Ok(Some(response)));
         }
         // `echo BLPOP … | nc` closes its sending half, but still reads an immediate reply. If it has to wait, Redis treats it as gone.
         let may_read = !is_closed && response.at_once && self.session.reply == ReplyMode::On;
         if may_read && self.is_accepted(stream, &response.replies).await {
-            return WaitCleanup::Sent(response.replies.len());
+            return WaitCleanup::Sent(response.replies);
         }
-        let taken = BatchBuilder::one(first.call(), self.session).request;
+        let mut taken = BatchBuilder::one(first.call(), self.session).request;
+        if let Some(trailing) = self.trailing {
+            taken.commands = trailing.commands().clone();
+        }
         Box::pin(self.shared.regions.put_back(&taken, &response)).await;
         WaitCleanup::Close
     }
@@ -414,7 +441,7 @@ impl WaitingConnection<'_> {
         };
         match shared
             .regions
-            .wait(&batch, timeout, &released, self.unconfirmed)
+            .wait(&batch, self.trailing, timeout, &released, self.unconfirmed)
             .await?
         {
             Some(_) if batch.reads_only() && batch.request.tracks_reads => {}

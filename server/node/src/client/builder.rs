@@ -226,13 +226,17 @@ impl BatchBuilder {
 
 /// Whether a command names all its keys, and needs no route or wait of its own. It then runs the same way as a transaction by itself.
 pub(super) fn is_ordinary(regions: &Regions, call: Call<'_>) -> bool {
+    call.command.timeout_ms(call.args).is_none() && is_ordinary_or_blocks(regions, call)
+}
+
+/// Whether a command is [ordinary](is_ordinary), except that it may block.
+pub(super) fn is_ordinary_or_blocks(regions: &Regions, call: Call<'_>) -> bool {
     let Call { command, args, .. } = call;
     let is_special = call.runs_script()
         || call.is_search()
         || call.uses_index()
         || command.uses_links(args)
         || command.traits.follows_elements
-        || command.timeout_ms(args).is_some()
         || command.spec.flags.has(Flags::NO_MULTI);
     !is_special
         && call.keys().next().is_some()

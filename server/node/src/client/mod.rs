@@ -11,7 +11,8 @@
 //! | [`gates`], `permissions`, `redirect`, `browser`, `pause` | the checks before every command |
 //! | `transaction`, `plan` | MULTI and EXEC; the request that they become |
 //! | `mixed`, `unconfirmed` | commands, transactions and messages that share a request; commands that run while the users are confirmed |
-//! | `blocking`, `publish`, `upload` | blocking commands; Pub/Sub messages; large strings, sent in parts |
+//! | `blocking`, `trailing` | blocking commands; the writes that share their request |
+//! | `publish`, `upload` | Pub/Sub messages; large strings, sent in parts |
 //! | [`commands`] | the commands that touch only their connection |
 //! | `batch_stats`, `monitored` | counts the commands that have run; shows them to monitors |
 //! | `start_tls` | encrypts the connection of a node that joins |
@@ -39,6 +40,7 @@ mod redirect;
 pub mod registered;
 pub mod runner;
 mod start_tls;
+mod trailing;
 mod transaction;
 mod unconfirmed;
 mod upload;

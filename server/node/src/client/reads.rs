@@ -82,6 +82,25 @@ impl<'c> PipelineRunner<'c> {
         }
     }
 
+    /// Runs the blocking command `first`, which is at `at`, like any read if it only reads and its data is there. Returns the next position,
+    /// which is `at` otherwise.
+    pub(super) async fn run_ready_read(&mut self, at: usize, first: Passed<'c, 'c>) -> usize {
+        let (shared, call) = (self.shared, first.call());
+        if call.writes() || first.command.traits.cursor.is_some() {
+            return at;
+        }
+        let Some(region) = shared.regions.of_call(call).filter(|it| !it.may_be_cold()) else {
+            return at;
+        };
+        let proof = match shared.store.read_leases.are_on() {
+            true => ReadProof::Lease,
+            false => self.proof_without_lease(&region, &first).await,
+        };
+        at + self
+            .read_at_once(&region, proof, &mut Row::from([first]), at)
+            .0
+    }
+
     /// Whether the request at `at` is a write with a probe, and begins a long pipeline. One real write among them needs an entry anyway.
     /// The run of a script as a read counts as its probe.
     #[inline]
@@ -217,6 +236,14 @@ impl<'c> PipelineRunner<'c> {
                 TrackingClient::new(&shared.store.tracking, self.session.client.id);
         }
         let dataset = region.memory();
+        // Only the first command may be one that blocks.
+        if reads[0].timeout_ms().is_some()
+            && !reader
+                .finds_data(&dataset, reads[0].call())
+                .unwrap_or_else(unreadable)
+        {
+            return (0, None);
+        }
         for (nth, read) in reads.iter().enumerate() {
             if nth % WARM_KEYS == 0 {
                 reader.warm(&dataset, reads[nth..].iter().map(|read| &read.args[..]));

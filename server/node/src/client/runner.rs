@@ -178,22 +178,24 @@ impl<'c> PipelineRunner<'c> {
     pub(super) async fn run_waiting(&mut self, at: usize) -> usize {
         let mark = self.out.len();
         self.batch_stats.restart();
-        match &gate(self.shared, self.session, self.pipeline.args(at)) {
-            Dispatch::Data(blocking) => {
-                if !self.run_blocking(at, blocking).await {
-                    return at;
-                }
+        let answered = match &gate(self.shared, self.session, self.pipeline.args(at)) {
+            Dispatch::Data(blocking) => self.run_blocking(at, blocking).await,
+            Dispatch::Admin(entry, command, args) => {
+                self.run_admin(entry, command, args).await;
+                1
             }
-            Dispatch::Admin(entry, command, args) => self.run_admin(entry, command, args).await,
             // For example, a pause has just begun.
-            _ => return at,
+            _ => 0,
+        };
+        if answered == 0 {
+            return at;
         }
         self.settle_reply(mark);
         self.settle_choice(&mut Some(at), at + 1);
         if self.session.tracks.mode.is_some() && self.has_written.get() {
             Box::pin(self.take_own_invalidations()).await;
         }
-        at + 1
+        at + answered
     }
 
     #[inline]
@@ -247,7 +249,12 @@ impl<'c> PipelineRunner<'c> {
                 self.prepare_exec(&request).await;
                 next = self.in_multi(request, at).await;
             }
-            Dispatch::Data(_) => return self.stop_before_wait(at),
+            Dispatch::Data(first) => {
+                return match self.run_ready_read(at, first).await {
+                    next if next > at => next,
+                    _ => self.stop_before_wait(at),
+                };
+            }
             Dispatch::Admin(_, command, _) if command.traits.waits_on_purpose => {
                 return self.stop_before_wait(at);
             }
@@ -532,7 +539,7 @@ impl<'c> PipelineRunner<'c> {
         ends |= matches!(session.reads(), Reads::Stale(_))
             && call.writes()
             && !users::are_current(self.shared, &self.arrival);
-        // A blocking command runs alone.
+        // A blocking command begins a request of its own.
         ends || next.timeout_ms().is_some()
     }
 

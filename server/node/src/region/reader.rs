@@ -4,10 +4,12 @@ use base::acl::databases::DbCount;
 use base::notify::tracking::TrackingClient;
 use bytes::BytesMut;
 use commands::budget;
+use commands::context::ReadContext;
+use commands::waiting::Ready;
 use keyspace::dataset::{Dataset, Fetched, NotedUses, UnreadKey, View};
 use keyspace::skew::ClockSkew;
 use resp::{Protocol, Writer};
-use state_machine::{Call, Caller, LongReadPolicy, Ran, ReadEffects, WARM_FROM};
+use state_machine::{Call, Caller, LongReadPolicy, Ran, ReadEffects, WARM_FROM, waits};
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
 use storage::random;
@@ -164,6 +166,13 @@ impl<'l> CommandReader<'l> {
                 self.dry_run(&machine.dataset().read(), call),
                 Ok(Ran::MustWrite)
             )
+    }
+
+    /// Whether a blocking command would find data. The check counts as neither a use nor a lookup of its keys.
+    pub(crate) fn finds_data(&self, dataset: &Dataset, call: Call<'_>) -> storage::Result<bool> {
+        let view = dataset.view(self.db, self.now_ms.max(dataset.now_ms()));
+        let context = ReadContext::new(view, 0, self.skew);
+        Ok(waits::ready_in(&context, call.args)? == Ready::Something)
     }
 
     /// Runs one command.

@@ -5,12 +5,15 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use commands::waiting::Ready;
 use raftstore::clock::monotonic_ns;
 use raftstore::{Error, Proposal};
+use state_machine::framing;
 use state_machine::waits::{self, Pop, WaitHandle, Waited};
 use storage::ids::StoreId;
-use storage::proto::command::{Origin, RaftCmdResponse, Request, RequestHeader, Waiting};
+use storage::level::{Level, TRAILING_WRITES};
+use storage::proto::command::{Lack, Origin, RaftCmdResponse, Request, RequestHeader, Waiting};
 use tokio::time::{Instant, sleep_until, timeout};
 use transport::ForwardError;
 
@@ -64,10 +67,10 @@ impl WaitTimes {
 }
 
 impl Region {
-    /// Waits in the queue of this node, which should lead, until the batch's only command finds data, times out, or the client is
+    /// Waits in the queue of this node, which should lead, until the batch's first command finds data, times out, or the client is
     /// `released`. The future must be polled to its end: an element that is popped for a dropped future is lost.
     ///
-    /// `bound` is the request of the batch, bound to the term of this attempt.
+    /// `bound` is the request of the batch, bound to the term of this attempt. It may have [trailing writes](state_machine::waits).
     pub async fn wait(
         self: &Arc<Self>,
         batch: &CommandBatch,
@@ -125,11 +128,19 @@ impl Region {
     async fn enter_queue(
         self: &Arc<Self>,
         mut request: Box<Request>,
-        properties: BatchProperties,
+        mut properties: BatchProperties,
         wait: WaitTimes,
     ) -> Result<ControlFlow<Option<RaftCmdResponse>, (WaitHandle, bool)>, Failure> {
         let header = header_of(&mut request);
         obstacle::until_released(self, &request).await?;
+        let (first, mut whole) = (framing::first(&request.commands), None);
+        if first.len() < request.commands.len() {
+            whole = self
+                .admit_trailing_writes(&request)
+                .filter(|_| !wait.goes_on);
+            request.commands = first;
+            properties = BatchProperties::of(&request).unwrap_or(properties);
+        }
         let entered = {
             let dataset = self.memory();
             if !dataset.shard().accepts(&request) {
@@ -170,10 +181,30 @@ impl Region {
             return found.then_some(Break(Some(response))).ok_or(AGAIN);
         };
         let at_once = pop.is_some() && !wait.goes_on;
-        if let Some(pop) = pop {
+        if let Some(mut pop) = pop {
+            if let Some(whole) = whole {
+                (pop.request.commands, properties) = whole;
+            }
             self.propose_pop(properties, pop);
         }
         Ok(Continue((waiting, at_once)))
+    }
+
+    /// All commands of a request with trailing writes, and their properties. `None` if the blocking command must run alone, because they
+    /// might delay it, fail, or overtake a blocked client.
+    fn admit_trailing_writes(
+        self: &Arc<Self>,
+        request: &Request,
+    ) -> Option<(Bytes, BatchProperties)> {
+        let (properties, users) = (BatchProperties::of(request).ok()?, &self.store.users);
+        let is_admitted = self
+            .machine
+            .has_level(TRAILING_WRITES.max(Level(request.needs_level)))
+            && self.lack() == Lack::Nothing
+            && obstacle::may_propose(self, properties, request)
+            && !waits::is_revoked(request, users, &users.newest())
+            && !self.machine.waits().compete_with_trailing_writes(request);
+        is_admitted.then(|| (request.commands.clone(), properties))
     }
 
     /// Removes another node's client from the queue. Ready when it has left.
@@ -213,7 +244,7 @@ impl Region {
         let is_own = origin.is_some_and(|it| it.store_id == self.store.id.get());
         if is_own && obstacle::may_propose(self, properties, &proposal.request) {
             // The client belongs to this thread, so its pop shares an entry with other writes.
-            gather::propose(&self.router, proposal, 1);
+            gather::propose(&self.router, proposal, properties.commands);
         } else {
             self.submit(properties, proposal);
         }

@@ -125,7 +125,11 @@ impl Regions {
                     let answer = self.forward(&mut attempt, request, Transport::forward_gathered);
                     let answer = answer.await;
                     if pops_across(sender.batch()) {
-                        self.put_back_if_unknown(attempt, &sender.batch().request, &answer);
+                        self.put_back_if_unknown(
+                            attempt,
+                            || sender.batch().request.clone(),
+                            &answer,
+                        );
                     }
                     self.track_remote_reads(sender);
                     Event::Answer(answer)
@@ -152,7 +156,7 @@ impl Regions {
         let bound = CommandBatch { request, ..*batch };
         let answer = self.coordinator.run_request(bound).await;
         let answer = self.ask_log_if_unknown(&mut attempt, answer).await;
-        self.put_back_if_unknown(attempt, &batch.request, &answer);
+        self.put_back_if_unknown(attempt, || batch.request.clone(), &answer);
         answer
     }
 

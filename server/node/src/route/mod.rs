@@ -70,6 +70,7 @@ use sender::{Destination, Purpose};
 pub use remote::RemoteRegion;
 pub use shard_commands::shard_request;
 pub use target::Target;
+pub use wait::TrailingWrites;
 
 /// The result of a batch. The response has one reply for each command, in order. If the request `may_stop_early`, the last commands may
 /// have no reply. They then have had no effect.

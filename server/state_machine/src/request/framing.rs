@@ -50,6 +50,13 @@ pub fn iter(bytes: &[u8]) -> CommandIter<'_> {
     CommandIter { rest: bytes }
 }
 
+/// The first command of a batch, still framed.
+pub fn first(bytes: &Bytes) -> Bytes {
+    let mut commands = iter(bytes);
+    commands.next();
+    bytes.slice(..bytes.len() - commands.rest.len())
+}
+
 /// An iterator over framed commands, made by [`iter`].
 pub struct CommandIter<'a> {
     rest: &'a [u8],

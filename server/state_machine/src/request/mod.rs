@@ -19,7 +19,7 @@ pub enum RequestKind<'r> {
     Commands,
     /// Data commands that run atomically, or WATCH.
     Transaction(&'r Transaction),
-    /// One blocking command, which is executed when it finds data.
+    /// One blocking command, which is executed when it finds data. Its [trailing writes](crate::waits) follow it.
     Waiting(Waiting),
     /// A part of a large string, or the command that completes it.
     Upload(&'r Upload),

@@ -38,7 +38,10 @@ pub(super) fn find(queue: &mut WaitQueue, request: &Request) -> FollowingPops {
     let transaction = request.transaction.as_ref();
     let keeps_db = transaction.is_none_or(|it| it.selected.is_empty());
     let is_atomic = transaction.is_some_and(|it| it.next.is_empty());
-    let mut commands = framing::iter(&request.commands).flatten().peekable();
+    // A blocked client's response must not be delayed for its trailing writes: until then, the queue would not call that client again.
+    let most_commands = request.waiting.map_or(usize::MAX, |_| 1);
+    let commands = framing::iter(&request.commands).flatten();
+    let mut commands = commands.take(most_commands).peekable();
     while let Some(args) = commands.next() {
         let Some(call) = Call::find(&args).filter(Call::writes) else {
             continue;
@@ -79,6 +82,17 @@ pub(super) fn find(queue: &mut WaitQueue, request: &Request) -> FollowingPops {
         }
     }
     after
+}
+
+pub(super) fn competes_with_trailing_writes(queue: &WaitQueue, request: &Request) -> bool {
+    let is_awaited = |key: &[u8]| !queue.lines_of_blocked_clients(key, None).is_empty();
+    framing::iter(&request.commands)
+        .flatten()
+        .skip(1)
+        .any(|args| {
+            Call::find(&args)
+                .is_some_and(|call| call.command.may_end_waits() && call.keys().any(is_awaited))
+        })
 }
 
 /// One client for each line at a changed key. Further ones follow the entry.

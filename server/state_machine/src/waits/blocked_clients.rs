@@ -155,7 +155,7 @@ impl Execution<'_, '_> {
             .announce();
         if is_served {
             self.standby.blocked_clients[at].1 = Some(reply);
-            for args in framing::iter(&blocked_client.commands) {
+            if let Some(args) = framing::iter(&blocked_client.commands).next() {
                 let args = args?;
                 // BLMOVE may serve the next client. Trying all keys of a plain pop would cost the square of their number.
                 if Call::find(&args).is_some_and(|call| call.command.traits.brings.is_some()) {
@@ -168,9 +168,15 @@ impl Execution<'_, '_> {
 
     /// Executes a blocked client's request at its own position in the entry, unless it was served earlier.
     pub(crate) fn serve(&mut self, blocked_client: &Request) -> storage::Result<()> {
-        match self.standby.blocked_clients.pop_front() {
-            Some((_, Some(reply))) => self.replies.unsplit(reply),
-            _ => self.still_waits = !self.take(blocked_client)?,
+        self.still_waits = match self.standby.blocked_clients.pop_front() {
+            Some((_, Some(reply))) => {
+                self.replies.unsplit(reply);
+                false
+            }
+            _ => !self.take(blocked_client)?,
+        };
+        if !self.still_waits {
+            self.execute_trailing_writes(blocked_client)?;
         }
         if let Some(origin) = &blocked_client.origin
             && origin.forward_session == 0
@@ -182,11 +188,40 @@ impl Execution<'_, '_> {
         Ok(())
     }
 
-    /// Executes a blocked client's command if a key can serve it. True if the client is served.
+    /// Executes the commands after a blocked client's first one, until one of them has to wait.
+    fn execute_trailing_writes(&mut self, request: &Request) -> storage::Result<()> {
+        for args in framing::iter(&request.commands).skip(1) {
+            let (args, start) = (args?, self.replies.len());
+            self.end_atomic_unit();
+            self.serve_readers()?;
+            let dataset = self.txn.dataset();
+            if dataset.is_paused() || !dataset.accepts(request) || self.leaves_out(request) {
+                break;
+            }
+            if Call::of(&args)?.command.timeout_ms(&args).is_none() {
+                self.command(request, request.db, &args)?;
+            } else if !self.execute_if_ready(request, &args)? {
+                self.replies.truncate(start);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Executes a blocked client's first command if a key can serve it. True if the client is served.
     fn take(&mut self, blocked_client: &Request) -> storage::Result<bool> {
-        let Some(args) = framing::iter(&blocked_client.commands).next().transpose()? else {
-            return Ok(true);
-        };
+        match framing::iter(&blocked_client.commands).next() {
+            Some(args) => self.execute_if_ready(blocked_client, &args?),
+            None => Ok(true),
+        }
+    }
+
+    /// Executes a blocking command if a key can serve it. True if it has found something.
+    fn execute_if_ready(
+        &mut self,
+        blocked_client: &Request,
+        args: &[&[u8]],
+    ) -> storage::Result<bool> {
         if !self.txn.dataset().accepts(blocked_client) {
             // The client waits for the end of a hold, or its node retries in the Region that has the slot.
             return Ok(false);
@@ -194,11 +229,12 @@ impl Execution<'_, '_> {
         self.txn.select(database(blocked_client.db)?);
         self.txn.unfocus();
         let context = ReadContext::new(self.txn.view(), 0, ClockSkew::default());
-        if waits::ready_in(&context, &args)? != Ready::Something {
+        if waits::ready_in(&context, args)? != Ready::Something {
             return Ok(false);
         }
         drop(context);
-        self.command(blocked_client, blocked_client.db, &args)?;
-        Ok(!waits::is_nothing(&self.replies))
+        let start = self.replies.len();
+        self.command(blocked_client, blocked_client.db, args)?;
+        Ok(!waits::is_nothing(&self.replies[start..]))
     }
 }

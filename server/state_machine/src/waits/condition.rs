@@ -1,4 +1,4 @@
-//! The wait condition of a blocked client's request. Such a request has one command.
+//! The wait condition of a blocked client's request. It is that of its first command.
 
 use bytes::{Bytes, BytesMut};
 use commands::context::ReadContext;
@@ -55,7 +55,7 @@ fn ready_at(view: View<'_>, request: &Request) -> storage::Result<Ready> {
 }
 
 /// Whether the command in `args`, name first, would find something.
-pub(crate) fn ready_in(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Ready> {
+pub fn ready_in(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Ready> {
     match Call::find(args).and_then(|call| call.command.traits.waits) {
         Some(waits) => (waits.ready)(ctx, waits.keys, args),
         None => Ok(Ready::Wrong),

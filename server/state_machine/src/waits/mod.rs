@@ -10,6 +10,9 @@
 //!
 //! The work for a write grows with the clients that it serves, not with the clients that wait.
 //!
+//! A command that finds data on arrival may take *trailing writes* along: the writes after it in its pipeline. They are executed after it,
+//! up to the first blocking command that finds nothing. The queue never keeps them, and the client's node sends those again that got no reply.
+//!
 //! The queue is not replicated:
 //!
 //! | what is lost | what happens to the wait |
@@ -44,8 +47,8 @@ use crate::request::pending_requests::Outcome;
 use queue::{WaitQueue, Waiter};
 
 pub use after::FollowingPops;
-pub(crate) use condition::{WaitCondition, ready_in};
-pub use condition::{is_nothing, ready};
+pub(crate) use condition::WaitCondition;
+pub use condition::{is_nothing, ready, ready_in};
 pub use queue::Responder;
 
 /// The longest sleep before the time to an alarm is computed again, because the Region's time may jump.
@@ -115,6 +118,12 @@ impl Waits {
             answer,
         };
         (waiting, pop)
+    }
+
+    /// Whether a trailing write of the request may bring data for a blocked client. It then needs a request of its own, because only there
+    /// that client is served before the next command.
+    pub fn compete_with_trailing_writes(&self, request: &Request) -> bool {
+        !self.is_empty() && after::competes_with_trailing_writes(&self.queue.lock(), request)
     }
 
     /// The number of blocked clients.

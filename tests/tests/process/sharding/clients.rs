@@ -206,6 +206,29 @@ fn a_script_that_eval_has_run_in_any_region_exists() {
 }
 
 #[test]
+fn a_pipeline_of_ready_pops_may_change_its_slot() {
+    let cluster = three_regions(&[]);
+    let steps = [
+        ("RPUSH a 1 2 3 4", "4"),
+        ("BLPOP a 0", "a 1"),
+        ("BLMOVE a {a}2 LEFT LEFT 0", "2"),
+        ("RPUSH b 5", "1"),
+        ("BLPOP {a}2 0", "{a}2 2"),
+        ("BLPOP b 0", "b 5"),
+        ("BLPOP c a 0", "a 3"),
+        ("BLPOP a 0", "a 4"),
+        ("DEL a b c", "0"),
+    ];
+    let (pipeline, expected): (Vec<_>, Vec<_>) = steps.repeat(3).into_iter().unzip();
+    for node in &cluster.nodes {
+        assert_eq!(
+            crate::blocking::replies(&mut node.client(), &pipeline),
+            expected
+        );
+    }
+}
+
+#[test]
 fn waiting_clients_follow_their_slot_and_a_watch_does_not() {
     let cluster = three_regions(&[]);
     let clients = || cluster.nodes.iter().map(Server::client).collect::<Vec<_>>();

@@ -57,7 +57,7 @@ impl Regions {
                     sender.resume_wait(began_ns, was_queued);
                     let is_over = async || drop(is_looking.clone().changed().await);
                     regions
-                        .wait_in_slot(&mut sender, &is_over, &Cell::new(None))
+                        .wait_in_slot(&mut sender, None, &is_over, &Cell::new(None))
                         .await
                 })
             };

@@ -11,6 +11,7 @@
 mod across;
 mod departure;
 mod put_back;
+mod trailing;
 mod unknown;
 
 use std::borrow::Cow;
@@ -20,6 +21,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use raftstore::clock::monotonic_ns;
@@ -28,6 +30,7 @@ use tokio::time::{sleep, timeout};
 
 pub(super) use self::departure::RemoteWaiters;
 pub(super) use self::put_back::takes_only_copy;
+pub use self::trailing::TrailingWrites;
 use super::driver::{Sender, replica_of};
 use super::sender::{Action, Event, Forwarded, Purpose, RENEWAL_INTERVAL, SentRequest};
 use super::{Regions, RemoteRegion, RouteResult, Target, routed_command};
@@ -42,9 +45,12 @@ impl Regions {
     ///
     /// While the version of the users is `unconfirmed`, each attempt asks the leader to check it, and may fail with
     /// `Failure::unconfirmed_users`. A wait in several Regions fails so at once.
+    ///
+    /// The response also has the replies of those `trailing` writes that were executed.
     pub fn wait(
         &self,
         batch: &CommandBatch,
+        trailing: Option<&TrailingWrites>,
         limit: Option<Duration>,
         released: &impl AsyncFn(),
         unconfirmed: &Cell<Option<u64>>,
@@ -55,7 +61,8 @@ impl Regions {
             let in_slot = async {
                 let (purpose, to) = (Purpose::Blocking(limit), self.destination_of(batch)?);
                 let mut sender = Sender::new(Cow::Borrowed(batch), purpose, to, self);
-                self.wait_in_slot(&mut sender, released, unconfirmed).await
+                self.wait_in_slot(&mut sender, trailing, released, unconfirmed)
+                    .await
             };
             match in_slot.await {
                 Err(Failure::Elsewhere)
@@ -73,19 +80,26 @@ impl Regions {
     async fn wait_in_slot(
         &self,
         sender: &mut Sender<'_>,
+        trailing: Option<&TrailingWrites>,
         released: &impl AsyncFn(),
         unconfirmed: &Cell<Option<u64>>,
     ) -> Served {
         let (mut event, mut is_first, mut permit) = (Event::Ready, true, None);
+        let mut unsent = trailing;
         loop {
             ask_for_check(sender, unconfirmed.get());
             // Each step is boxed, so that the client holds only the memory of its present one.
             let step: Option<LocalBoxFuture<'_, Event>> = match sender.handle(event, self) {
-                Action::Prepare => None,
+                Action::Prepare => {
+                    trailing.inspect(|it| it.take_back());
+                    None
+                }
                 Action::RunHere => Some(Box::pin(
-                    self.wait_here(sender, released).map(Event::Answer),
+                    self.wait_here(sender, unsent.take(), released)
+                        .map(Event::Answer),
                 )),
-                Action::Forward(attempt, request) => {
+                Action::Forward(attempt, mut request) => {
+                    unsent.take().inspect(|it| it.add_to(&mut request));
                     let answer = self.wait_at_leader(sender, attempt, request, released);
                     Some(Box::pin(answer.map(Event::Answer)))
                 }
@@ -117,12 +131,18 @@ impl Regions {
     }
 
     /// Waits in this node's queue.
-    async fn wait_here(&self, sender: &Sender<'_>, released: &impl AsyncFn()) -> RouteResult {
+    async fn wait_here(
+        &self,
+        sender: &Sender<'_>,
+        trailing: Option<&TrailingWrites>,
+        released: &impl AsyncFn(),
+    ) -> RouteResult {
         let (mut attempt, mut request) = sender.bind_here(self)?;
         if !replica_of(sender).check_users(&mut request) {
             return Err(Failure::unconfirmed_users());
         }
-        let released = pin!(released());
+        trailing.inspect(|it| it.add_to(&mut request));
+        let (commands, released) = (request.commands.clone(), pin!(released()));
         let served = replica_of(sender).wait(
             sender.batch(),
             Box::new(request),
@@ -131,7 +151,7 @@ impl Regions {
         );
         let answer = served.await.map(|it| it.unwrap_or_else(still_waiting));
         let answer = Box::pin(self.ask_log_if_unknown(&mut attempt, answer)).await;
-        self.put_back_if_unknown(attempt, &sender.batch().request, &answer);
+        self.put_back_if_unknown(attempt, || with_commands(sender, commands), &answer);
         answer
     }
 
@@ -145,6 +165,7 @@ impl Regions {
     ) -> impl Future<Output = RouteResult> {
         // An `async fn` would keep room for the request, and for the attempt twice.
         let (transport, sent) = (self.store.transport(), &attempt.sent);
+        let commands = request.commands.clone();
         let answer = transport.map(|it| it.forward_waiting(sent.leader, request));
         let route = sent.route.clone();
         async move {
@@ -156,7 +177,7 @@ impl Regions {
                 }
             };
             let answer = self.drive(&mut attempt, answer, released, renewal).await;
-            self.put_back_if_unknown(attempt, &sender.batch().request, &answer);
+            self.put_back_if_unknown(attempt, || with_commands(sender, commands), &answer);
             answer
         }
     }
@@ -186,6 +207,14 @@ impl Regions {
         // Another leader ends the wait too, and its announcement may be lost.
         self.find_leader(&sent.route);
         false
+    }
+}
+
+/// The sender's request with the commands that an attempt has carried.
+fn with_commands(sender: &Sender<'_>, commands: Bytes) -> Request {
+    Request {
+        commands,
+        ..sender.batch().request.clone()
     }
 }
 

@@ -8,17 +8,18 @@ use std::time::Duration;
 
 use base::session::Reads;
 use bytes::BytesMut;
+use commands::waiting::OwnedArguments;
 use resp::FrameDecoder;
 use state_machine::{Call, framing};
 use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::time::{Instant, sleep};
 use transport::Transport;
 
-use crate::region::batch::{CommandBatch, first_command};
+use crate::region::batch::CommandBatch;
 use crate::region::failure::{self, Failure, Refusal};
 use crate::route::driver::{Sender, replica_of};
 use crate::route::sender::{Action, Event, Purpose};
-use crate::route::{Regions, RouteResult};
+use crate::route::{Regions, RouteResult, replies};
 use crate::store::StopMode;
 
 /// The write is retried while there is no leader or no room, or a script runs. A node that stops gives up after this time, and a warning in
@@ -29,11 +30,15 @@ const TIMEOUT_WHEN_STOPPING: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Regions {
-    /// Undoes a blocking command, if its reply holds the only copy of an element. Runs on a thread that serves clients.
+    /// Undoes the blocking commands of a request whose replies hold the only copy of an element. Runs on a thread that serves clients.
     pub async fn put_back(&self, blocked_client: &Request, response: &RaftCmdResponse) {
-        let Some(command) = undoing(blocked_client, response) else {
-            return;
-        };
+        // The last pop first, so that a list gets its former order.
+        for command in undoing(blocked_client, response).iter().rev() {
+            self.undo_pop(blocked_client, command).await;
+        }
+    }
+
+    async fn undo_pop(&self, blocked_client: &Request, command: &[Vec<u8>]) {
         let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
         let mut commands = BytesMut::new();
         framing::push(&mut commands, &args);
@@ -56,20 +61,24 @@ impl Regions {
     }
 }
 
-/// Whether a request is a blocking command whose reply holds the only copy of an element.
+/// Whether a request has a blocking command whose reply holds the only copy of an element.
 pub(in crate::route) fn takes_only_copy(request: &Request) -> bool {
-    let args = first_command(&request.commands);
-    let waits = Call::find(&args).and_then(|it| it.command.traits.waits);
-    !request.only_looks && waits.is_some_and(|it| it.put_back.is_some())
+    !request.only_looks && Call::any(request, |call| call.command.put_back().is_some())
 }
 
-/// The command that puts back what a reply holds.
-fn undoing(blocked_client: &Request, response: &RaftCmdResponse) -> Option<Vec<Vec<u8>>> {
-    let args = framing::iter(&blocked_client.commands).next()?.ok()?;
-    let put_back = Call::find(&args)?.command.traits.waits?.put_back?;
-    let mut decoder = FrameDecoder::new();
-    decoder.push(&response.replies);
-    put_back(&args, &decoder.next_frame().ok()??)
+/// The commands that put back what the replies hold, in the order of the pops.
+fn undoing(blocked_client: &Request, response: &RaftCmdResponse) -> Vec<OwnedArguments> {
+    let commands = framing::iter(&blocked_client.commands).flatten();
+    let undo = |(args, reply): (framing::Arguments<'_>, &[u8])| {
+        let put_back = Call::find(&args)?.command.put_back()?;
+        let mut decoder = FrameDecoder::new();
+        decoder.push(reply);
+        put_back(&args, &decoder.next_frame().ok()??)
+    };
+    commands
+        .zip(replies::iter(&response.replies))
+        .filter_map(undo)
+        .collect()
 }
 
 async fn write(regions: &Regions, batch: &CommandBatch) -> Result<(), String> {

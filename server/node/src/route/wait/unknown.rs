@@ -47,13 +47,13 @@ impl Regions {
     pub(in crate::route) fn put_back_if_unknown(
         &self,
         mut attempt: Forwarded<Target>,
-        request: &Request,
+        request: impl FnOnce() -> Request,
         answer: &RouteResult,
     ) {
         if *answer != Err(Failure::Unknown) {
             return;
         }
-        let (regions, request) = (self.clone(), request.clone());
+        let (regions, request) = (self.clone(), request());
         tokio::task::spawn_local(async move {
             // This also takes the client out of the leader's queue, whatever its command.
             let mut outcome = regions.await_outcome(&mut attempt).await;
