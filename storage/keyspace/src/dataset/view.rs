@@ -812,6 +812,7 @@ impl<'a> View<'a> {
         Ok(())
     }
 
+    #[inline]
     fn finds(&self, found: &WalkedKey<'_>) -> bool {
         self.is_there(&found.key, &found.object)
     }

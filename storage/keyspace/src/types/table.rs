@@ -142,6 +142,13 @@ impl<'a, T> Probable<'a, T> {
 }
 
 impl<T> Segment<T> {
+    /// Prefetches its first hashes and entries.
+    #[inline]
+    pub(crate) fn warm_cache(&self) {
+        cpu_cache::object(self.hashes.as_slice());
+        cpu_cache::object(self.entries.as_slice());
+    }
+
     /// All entries, in no particular order.
     pub fn iter(&self) -> std::slice::Iter<'_, T> {
         self.entries.iter()

@@ -18,6 +18,7 @@ use super::merge::Merge;
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{self, ParsedKey, PhysicalDb, RecordKey, Stored};
+use crate::dataset::memory::database::Database;
 use crate::dataset::memory::entry::Entry;
 use crate::dataset::object::Object;
 
@@ -133,30 +134,39 @@ pub(crate) fn walk_slot_with<'a>(
         true => None,
         false => Some(Box::new(SlotOnDisk::new(dataset, range, shared)?)),
     };
+    if shared.is_some() {
+        warm_ahead(database, range.from.slot);
+    }
     // A walk of all keys comes here for each slot, which often has only one key. So nothing is allocated for a short table.
-    let (mut group, mut ordered) = (HashGroup::new(), SmallVec::<(u32, &Entry), 64>::new());
-    let hashes = range.from.hash..=range.last_hash;
+    let (mut ordered, hashes) = (
+        SmallVec::<(u32, &Entry), 64>::new(),
+        range.from.hash..=range.last_hash,
+    );
+    let walked = |&(_, entry): &(u32, &'a Entry)| WalkedKey {
+        key: Cow::Borrowed(entry.key()),
+        object: Object::memory(entry, range.now_ms),
+    };
     if let Some(table) = database.slot(range.from.slot) {
         for segment in table.segments_between(range.from.hash, range.last_hash) {
             ordered.clear();
             for (hash, entry) in segment.hashed().filter(|(hash, _)| hashes.contains(hash)) {
+                if shared.is_some() {
+                    entry.warm_cache();
+                }
                 ordered.push((hash, entry));
             }
             ordered.sort_unstable_by_key(|(hash, _)| *hash);
             for same in ordered.chunk_by(|a, b| a.0 == b.0) {
-                let &[(hash, _), ..] = same else { continue };
-                group.clear();
+                let (hash, mut group) = match same {
+                    [] => continue,
+                    [only] => (only.0, HashGroup::inline([walked(only)])),
+                    [first, ..] => (first.0, same.iter().map(walked).collect()),
+                };
                 if let Some(disk) = &mut disk {
                     if disk.visit_before(Some(hash), &mut visit)?.is_break() {
                         return Ok(ControlFlow::Break(()));
                     }
                     disk.take(hash, &mut group)?;
-                }
-                for (_, entry) in same {
-                    group.push(WalkedKey {
-                        key: Cow::Borrowed(entry.key()),
-                        object: Object::memory(entry, range.now_ms),
-                    });
                 }
                 sort(&mut group);
                 if visit(hash, &mut group).is_break() {
@@ -168,6 +178,17 @@ pub(crate) fn walk_slot_with<'a>(
     disk.map_or(Ok(ControlFlow::Continue(())), |mut disk| {
         disk.visit_before(None, &mut visit)
     })
+}
+
+/// Prefetches for a walk over many slots: the tables of a later slot, and the first entry of a nearer one, whose table has arrived by now.
+#[inline]
+fn warm_ahead(database: &Database, slot: u16) {
+    const SLOTS_AHEAD: u16 = 4;
+    let segment = |ahead| database.slot(slot + ahead)?.segments_from(0).next();
+    segment(2 * SLOTS_AHEAD).inspect(|it| it.warm_cache());
+    segment(SLOTS_AHEAD)
+        .and_then(|it| it.iter().next())
+        .inspect(|it| it.warm_cache());
 }
 
 #[inline]
