@@ -197,7 +197,8 @@ pub(super) fn move_effects(
 
 /// MOVE: the key does not exist.
 pub(super) const NOTHING_TO_MOVE: Probe = Probe::new(3, |ctx, args| {
-    let is_valid = db_index(&mut Args::after(args, 1)).is_ok_and(|db| db != ctx.view.db());
+    let to_db = db_index(&mut Args::after(args, 1));
+    let is_valid = args.len() == 3 && to_db.is_ok_and(|db| db != ctx.view.db());
     Ok((is_valid && !ctx.view.exists(args[1])?).then_some(Unchanged::Integer(0)))
 });
 
