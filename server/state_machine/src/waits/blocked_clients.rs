@@ -192,7 +192,7 @@ impl Execution<'_, '_> {
     fn execute_trailing_writes(&mut self, request: &Request) -> storage::Result<()> {
         for args in framing::iter(&request.commands).skip(1) {
             let (args, start) = (args?, self.replies.len());
-            self.end_atomic_unit();
+            self.end_atomic_unit()?;
             self.serve_readers()?;
             let dataset = self.txn.dataset();
             if dataset.is_paused() || !dataset.accepts(request) || self.leaves_out(request) {
