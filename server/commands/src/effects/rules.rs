@@ -1,7 +1,7 @@
 //! The rules that rows name for their effects.
 //!
-//! Effects are commands of Redis 7.0, and payloads have its format, unless it cannot hold the data: see HPEXPIREAT and SADDEX. So one stream serves Redis and Valkey, although
-//! neither reads the other's newer payloads.
+//! Effects are commands of Redis 7.0, and payloads have its format, unless it cannot hold the data: see HPEXPIREAT and SADDEX. So one stream
+//! serves Redis and Valkey, although neither reads the other's newer payloads.
 
 use keyspace::dataset::{Object, Txn};
 use keyspace::rdb;
