@@ -511,10 +511,7 @@ fn features_of_redis_8_12_are_named() {
 #[test]
 fn features_of_valkey_9_2_are_named() {
     let (server, _dir) = Server::start_temporary(&[]);
-    let replies = vec![
-        ("TYPE", line("+pathhash")),
-        ("ACL ROLES", words("s3cret other")),
-    ];
+    let replies = vec![("TYPE", line("+pathhash"))];
     assert_has(
         &check_newer(
             &server,
@@ -522,13 +519,8 @@ fn features_of_valkey_9_2_are_named() {
             "phset",
             replies,
         ),
-        &[
-            "OBSTACLE features: path hashes of Valkey 9.2: keys in the sample (1), PHSET (2)",
-            "warning features: ACL roles of Valkey 9.2: 2",
-        ],
+        &["OBSTACLE features: path hashes of Valkey 9.2: keys in the sample (1), PHSET (2)"],
     );
-    let checked_before = check_newer(&server, "valkey_version:9.2.0", "acl|roles", vec![]);
-    assert_has(&checked_before, &["ok commands: exist here"]);
 }
 
 #[test]

@@ -121,6 +121,38 @@ fn a_rule_that_is_not_understood_is_refused() {
 }
 
 #[test]
+fn a_user_gets_the_rules_of_its_roles() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("users.acl");
+    let options = ["--aclfile", file.to_str().expect("UTF-8")];
+    for (text, mistake) in [
+        ("user shop on role=nobody", "role does not exist"),
+        ("role a +get\nrole a +set", "Duplicate role 'a'"),
+        ("role a on >s3cret", "rules for logging in"),
+        ("role a +get\nrole b role=a", "users.acl:2"),
+    ] {
+        std::fs::write(&file, text).expect("written");
+        let reported = Server::refused(dir.path(), &options);
+        assert!(reported.contains(mistake), "{text}: {reported}");
+    }
+    let text = "user shop on nopass role=admin ~own +set role=reader,writer\r\n\
+        role admin ~* +@all\r\nrole reader ~a* +get (~b* +strlen)\r\nrole writer ~c* +set\r\n";
+    std::fs::write(&file, text).expect("written");
+    let (server, _dir) = Server::start_temporary(&options);
+    for (command, verdict) in [
+        ("SET own 1", "OK"),
+        ("GET a", "OK"),
+        ("STRLEN b", "OK"),
+        ("SET c 1", "OK"),
+        ("SET a 1", "no permissions"),
+        ("GET c", "no permissions"),
+    ] {
+        let line = format!("ACL DRYRUN shop {command}");
+        expect_part(&mut server.client(), &line, verdict);
+    }
+}
+
+#[test]
 fn rules_that_forbid_commands_of_other_servers_are_kept() {
     const RULES: &str = "+@all -tfcall -@graph -ft.debug|set -get";
     let dir = tempfile::tempdir().expect("a directory");

@@ -37,6 +37,8 @@ pub enum Mistake {
     FirstArgOfSubcommand,
     #[error("The provided database ID is out of range")]
     NoSuchDatabase,
+    #[error("The specified ACL role does not exist")]
+    NoSuchRole,
 }
 
 /// Why the rules of a user are refused.
@@ -54,6 +56,12 @@ pub enum RuleError {
     /// A file has two lines for this user.
     #[error("Duplicate user '{0}' found. A user can only be defined once in config files")]
     Duplicate(String),
+    /// A file has two lines for this role.
+    #[error("Duplicate role '{0}' found. A role can only be defined once in config files")]
+    DuplicateRole(String),
+    /// This role has a password, `nopass` or `on`.
+    #[error("The role '{0}' has rules for logging in. Move them to its users")]
+    LoginOfRole(String),
 }
 
 impl RuleError {

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::profile;
+use super::roles::Roles;
 use super::selector::{ChannelsDefault, words};
 use super::user::{Origin, User};
-use super::users::{DEFAULT_USER, Users, with_whole_selectors};
+use super::users::{DEFAULT_USER, Users};
 
 /// One line of the source's ACL LIST.
 #[derive(Debug)]
@@ -38,26 +39,34 @@ pub enum Outlook {
 }
 
 impl SourceUser {
-    /// `None` if the line is not a user.
-    pub fn parse(line: &[u8]) -> Option<Self> {
-        let mut words = words(line);
-        words.next().filter(|first| *first == b"user")?;
-        let name = words.next()?;
-        let rules: Vec<_> = words.map(without_grant_of_unknown).collect();
-        let rules: Vec<&[u8]> = rules.iter().map(Vec::as_slice).collect();
+    /// Reads the lines of ACL LIST. `None` if one is neither a user nor a role.
+    pub fn parse_all(lines: &[&[u8]]) -> Option<Vec<Self>> {
         // Redis 6.0 has no rules for channels. Later versions list `resetchannels`.
-        let channels = ChannelsDefault::All;
-        let user = |rules: &[&[u8]]| {
-            let user = User::new(name, channels).with_rules(rules, channels, Origin::Stored);
-            user.ok()
-        };
-        let is_of_login = |rule: &&[u8]| matches!(*rule, b"on" | b"nopass" | [b'#' | b'>', ..]);
-        let whole = with_whole_selectors(&rules);
-        Some(Self {
-            name: Bytes::copy_from_slice(name),
-            login: user(&Vec::from_iter(rules.iter().copied().filter(is_of_login)))?,
-            whole: user(&Vec::from_iter(whole.iter().map(Vec::as_slice))),
-        })
+        let (channels, origin) = (ChannelsDefault::All, Origin::Stored);
+        let (of_roles, of_users): (Vec<&[u8]>, Vec<&[u8]>) = lines
+            .iter()
+            .copied()
+            .partition(|it| it.starts_with(b"role "));
+        let (mut roles, mut users) = (Roles::default(), Vec::new());
+        for line in of_roles.into_iter().chain(of_users) {
+            let mut words = words(line);
+            let (kind, name) = (words.next()?, words.next()?);
+            let rules: Vec<_> = words.map(without_grant_of_unknown).collect();
+            let rules: Vec<&[u8]> = rules.iter().map(Vec::as_slice).collect();
+            let is_of_login = |rule: &&[u8]| matches!(*rule, b"on" | b"nopass" | [b'#' | b'>', ..]);
+            let login = Vec::from_iter(rules.iter().copied().filter(is_of_login));
+            match kind {
+                // If this fails, the users of the role are reported as unsupported.
+                b"role" => _ = roles.define(name, &rules, channels, origin),
+                b"user" => users.push(Self {
+                    name: Bytes::copy_from_slice(name),
+                    login: roles.user(name, &login, channels, origin).ok()?,
+                    whole: roles.user(name, &rules, channels, origin).ok(),
+                }),
+                _ => return None,
+            }
+        }
+        Some(users)
     }
 
     /// The only user of a server before Redis 6.
@@ -130,7 +139,11 @@ mod tests {
 
     #[test]
     fn each_user_of_a_source_has_its_outlook() {
-        let parse = |line: &str| SourceUser::parse(format!("user {line}").as_bytes()).expect(line);
+        let parse = |line: &str| {
+            let (user, role) = (format!("user {line}"), "role all ~* &* +@all");
+            let users = SourceUser::parse_all(&[user.as_bytes(), role.as_bytes()]);
+            users.expect(line).remove(0)
+        };
         let mut users = Users::default();
         assert!(users.copy(&parse("app on >1 >2 ~* &* -@all +get")));
         assert!(!users.copy(&parse("app on >3 ~* &* +@all")));
@@ -141,6 +154,7 @@ mod tests {
             ("app off >3", "", Outlook::Same),
             ("app on >1 role=reader", "", Outlook::OtherRules),
             ("new on >1 role=reader", "", Outlook::Unsupported),
+            ("new on >1 role=all", "", Outlook::Missing),
             ("new on >1 +my.get (~a +@mine)", "", Outlook::Missing),
             ("default on nopass ~* &* +@all", "", Outlook::Same),
             ("default on nopass ~* &* +@all", "1", Outlook::NeedsPassword),
@@ -150,5 +164,7 @@ mod tests {
         ] {
             assert_eq!(users.outlook(&parse(line), requirepass), outlook, "{line}");
         }
+        assert!(users.copy(&parse("admin on >1 resetchannels -@all role=all")));
+        assert!(users.get(b"admin").is_some_and(|it| it.is_unrestricted()));
     }
 }

@@ -10,6 +10,7 @@
 //! | [`databases`] | the databases that a request names, and what limits them |
 //! | `user` | passwords and selectors; their rules |
 //! | `users` | all users; as lines of a file, and as they are replicated |
+//! | `roles` | the roles of Valkey, which become selectors |
 //! | `names` | the commands of other servers, which are no typos |
 //! | `definitions` | what an edit of a node's files does to the users |
 //! | `migration` | the users of a server that this cluster replaces |
@@ -27,6 +28,7 @@ mod migration;
 mod names;
 mod orders;
 mod profile;
+mod roles;
 mod selector;
 mod sentinel;
 #[cfg(test)]

@@ -129,8 +129,14 @@ impl User {
                 })
                 .map_err(|mistake| RuleError::Rule(text(&rule), mistake, position))?;
         }
+        Ok(self.with_selectors(Vec::new()))
+    }
+
+    /// The user with further selectors.
+    pub(super) fn with_selectors(mut self, further: Vec<Selector>) -> Self {
+        self.selectors.extend(further);
         self.is_unrestricted = self.selectors.contains(&Selector::unrestricted());
-        Ok(self)
+        self
     }
 
     fn apply(&mut self, rule: &[u8], channels: ChannelsDefault) -> Result<(), Mistake> {

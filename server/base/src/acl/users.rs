@@ -15,6 +15,7 @@ use keyspace::shared_map::SharedMap;
 use super::definitions::Marks;
 use super::error::RuleError;
 use super::orders::CompletedOrders;
+use super::roles::Roles;
 use super::selector::{ChannelsDefault, words};
 use super::user::{Origin, PasswordHash, User};
 
@@ -69,12 +70,18 @@ impl Users {
         lines: impl IntoIterator<Item = (L, Vec<&'w [u8]>)>,
         channels: ChannelsDefault,
     ) -> Result<Self, Vec<(L, RuleError)>> {
+        Self::with_roles(lines, &Roles::default(), channels)
+    }
+
+    fn with_roles<'w, L>(
+        lines: impl IntoIterator<Item = (L, Vec<&'w [u8]>)>,
+        roles: &Roles,
+        channels: ChannelsDefault,
+    ) -> Result<Self, Vec<(L, RuleError)>> {
         let (mut users, mut mistakes) = (BTreeMap::new(), Vec::new());
         for (label, words) in lines {
             let (&name, rules) = words.split_first().unwrap_or((&(b"" as &[u8]), &[]));
-            let rules = with_whole_selectors(rules);
-            let rules: Vec<&[u8]> = rules.iter().map(Vec::as_slice).collect();
-            match User::new(name, channels).with_rules(&rules, channels, Origin::Given) {
+            match roles.user(name, rules, channels, Origin::Given) {
                 Ok(user) if users.contains_key(name) => {
                     mistakes.push((label, RuleError::Duplicate(user.display_name().into())))
                 }
@@ -94,26 +101,30 @@ impl Users {
         let text = std::fs::read(path)
             .map_err(|error| format!("Error loading ACLs, opening file '{path}': {error}"))?;
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
-        let (mut lines, mut mistakes) = (Vec::new(), Vec::new());
+        let (mut lines, mut roles, mut mistakes) = (Vec::new(), Roles::default(), Vec::new());
+        let describe = |(number, error): (usize, RuleError)| {
+            format!("{path}:{number}: {}", error.without_secrets())
+        };
         for (number, line) in (1..).zip(text.split(|byte| *byte == b'\n')) {
             let mut words = words(line);
             match words.next() {
                 None | Some([b'#', ..]) => {}
                 Some(b"user") => lines.push((number, words.collect())),
+                Some(b"role") => {
+                    let name = words.next().unwrap_or_default();
+                    let outcome =
+                        roles.define(name, &Vec::from_iter(words), channels, Origin::Given);
+                    mistakes.extend(outcome.err().map(|error| describe((number, error))));
+                }
                 Some(_) => mistakes.push(format!(
                     "{path}:{number} should start with user keyword followed by the username"
                 )),
             }
         }
-        match Self::of_lines(lines, channels) {
+        match Self::with_roles(lines, &roles, channels) {
             Ok(users) if mistakes.is_empty() => return Ok(users),
             Ok(_) => {}
-            Err(wrong) => {
-                let describe = |(number, error): (usize, RuleError)| {
-                    format!("{path}:{number}: {}", error.without_secrets())
-                };
-                mistakes.extend(wrong.into_iter().map(describe));
-            }
+            Err(wrong) => mistakes.extend(wrong.into_iter().map(describe)),
         }
         Err(mistakes.join(". "))
     }

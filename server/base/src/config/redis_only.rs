@@ -392,7 +392,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("replicaof", REPLICAOF),
     (
         "role",
-        "TinyKV has no ACL roles; replace role= in each user by the rules of that role in parentheses, and remove this line",
+        "TinyKV reads roles only from an ACL file; move the role and user lines into one, and name it in aclfile",
     ),
     (
         "sentinel",

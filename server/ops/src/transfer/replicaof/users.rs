@@ -16,8 +16,8 @@ const OR_SKIP: &str =
 
 /// Reads a reply to ACL LIST.
 pub(crate) fn parse(reply: &[Frame]) -> Option<Vec<SourceUser>> {
-    let lines = reply.iter();
-    lines.map(|it| SourceUser::parse(it.as_bytes()?)).collect()
+    let lines: Option<Vec<_>> = reply.iter().map(Frame::as_bytes).collect();
+    SourceUser::parse_all(&lines?)
 }
 
 /// The users of a server before Redis 6, whose only password is the one that this node logs in with.

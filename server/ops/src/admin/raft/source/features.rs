@@ -48,7 +48,7 @@ pub(super) fn features(check: &mut Check<'_>) -> SourceResult<()> {
             of_commands(check, &mut evidence),
             match is_redis(&info, REDIS_8_12) {
                 true => of_settings(check, &mut evidence),
-                false => roles(check),
+                false => Ok(()),
             },
         ];
         report(check, &evidence);
@@ -104,18 +104,6 @@ fn of_settings(check: &mut Check<'_>, evidence: &mut Evidence) -> SourceResult<(
     let reply = check.source.list(&["CONFIG", "GET", name])?;
     if reply.get(1).and_then(Frame::as_str) == Some("yes") {
         evidence.insert(NewerFeature::JsonPathCreation, vec![format!("{name} yes")]);
-    }
-    Ok(())
-}
-
-/// Roles are not replicated, so nothing would report their loss later.
-fn roles(check: &mut Check<'_>) -> SourceResult<()> {
-    let roles = check.source.list(&["ACL", "ROLES"])?.len();
-    if roles > 0 {
-        check.report.warning(
-            format!("TinyKV does not support the ACL roles of Valkey 9.2: {roles}"),
-            "RAFT.SWITCH does not copy a user that has a role. Create it here, with the rules of its roles (ACL GETROLE) instead of role=.",
-        );
     }
     Ok(())
 }

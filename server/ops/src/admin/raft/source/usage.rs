@@ -57,8 +57,6 @@ pub(super) fn title(name: &str) -> String {
 pub(super) fn commands(check: &mut Check<'_>) -> SourceResult<()> {
     let mut used = statistics(&mut check.source)?;
     used.retain(|_, calls| calls.all > calls.failed);
-    // The check itself sends this command, and reports the roles that it finds.
-    used.remove("acl|roles");
     let (mut on_data, mut others) = (Vec::new(), Vec::new());
     for (name, calls) in &used {
         let words: Vec<_> = name.split('|').map(str::as_bytes).collect();
