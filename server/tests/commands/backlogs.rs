@@ -56,7 +56,7 @@ const SETS: &str = "40* ZADD z ?/#/0/-0/inf ^|SADD e ^ +|SADD few ^ ^|ZADD some 
 const MOVES: &str = "40* ZADD z/z/some ?/#/0/inf ^|ZMOVE z/some some/z MIN/MAX COUNT ?|ZMOVE z/some some/z BYSCORE ?/# #/inf COUNT ?/40|\
     ZMOVEMEMBER z/some some/z _/NX/XX MEMBERS 3 ^ ^ ^|ZRANGE z/some #/-# #/-# WITHSCORES|ZCARD z/some|!ZMOVE some z BYSCORE 0 inf";
 const EXPIRING_MEMBERS: &str = "SADD e/e/few ^ +|SPEXPIRE e/few ?/#/9999 _/NX/GT MEMBERS 3 ^ ^ ^|SADDEX e _/MNX/MXX PX #/9999 MEMBERS 2 ^ ^|\
-    SPTTL/SPERSIST e MEMBERS 3 ^ ^ ^|SMISMEMBER e ^ ^ ^|SREM e ^ ^|SMOVE e/few few/e ^|SCARD e|SINTERCARD 2 few e|!SPOP few";
+    SPTTL/SPERSIST e MEMBERS 3 ^ ^ ^|SMISMEMBER e ^ ^ ^|SREM e ^ ^|SMOVE e/few few/e ^|SCARD e|SINTERCARD 2 few e|SINTERSTORE/SDIFFSTORE other few e";
 
 const STRINGS: &str = "SET a/b/c LONG/LONG/?|MSET a LONG/? b LONG/?|APPEND a/b/c LONG/?|GET/GETDEL/DEL/STRLEN a/b/c|SETRANGE a/b # ?|\
     PEXPIRE a/b/c ?/9999999|RENAME a/b/c a/b/c|COPY a/b b/c REPLACE|RPUSH a/b $ +|BITOP OR a b c|SCAN 0 COUNT 100";

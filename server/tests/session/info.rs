@@ -56,13 +56,13 @@ fn sections_by_name() {
     let node = Node::start(&[]);
     let mut client = node.connect();
     let mut titles = |wanted| Vec::from_iter(info(&mut client, wanted).into_keys()).join(" ");
-    let default = "CPU Clients Cluster Errorstats Keyspace Memory Modules Persistence Raft Replication Search Server Stats";
+    let default = "CPU Changes Clients Cluster Errorstats Keyspace Memory Modules Persistence Raft Replication Search Server Stats";
     assert_eq!(titles(""), default);
     assert_eq!(titles("default"), default);
     assert_eq!(titles("SERVER cpu nosuch"), "CPU Server");
     assert_eq!(titles("nosuch"), "");
     assert_eq!(titles("all"), titles("default commandstats latencystats"));
-    assert_eq!(titles("all").split(' ').count(), 15);
+    assert_eq!(titles("all").split(' ').count(), 16);
     assert_eq!(titles("everything"), titles("all search"));
 }
 

@@ -19,6 +19,7 @@ const READS: &[(&str, &[&str])] = &[
             "GET k", "GETRANGE k 0 1", "SUBSTR k 0 1", "STRLEN k", "MGET none k", "LCS none k", "DUMP k", "EXISTS none k", "TOUCH k",
             "TYPE k", "TTL k", "PTTL k", "EXPIRETIME k", "PEXPIRETIME k", "OBJECT ENCODING k", "OBJECT FREQ k", "OBJECT IDLETIME k",
             "OBJECT REFCOUNT k", "MEMORY USAGE k", "GETBIT k 0", "BITCOUNT k", "BITPOS k 1", "BITFIELD_RO k GET u8 0", "DIGEST k",
+            "BITRANGEINTARRAY k 0 -1",
         ],
     ),
     // The first PFCOUNT of one key writes its estimate, and the next one only reads it.
@@ -36,6 +37,7 @@ const READS: &[(&str, &[&str])] = &[
         &[
             "SRANDMEMBER k", "SMEMBERS k", "SISMEMBER k a", "SMISMEMBER k a", "SCARD k", "SINTER none k", "SINTERCARD 2 none k",
             "SUNION none k", "SDIFF none k", "SUNIONCARD 2 none k", "SDIFFCARD 2 none k", "SSCAN k 0",
+            "STTL k MEMBERS 1 a", "SPTTL k MEMBERS 1 a", "SEXPIRETIME k MEMBERS 1 a", "SPEXPIRETIME k MEMBERS 1 a",
         ],
     ),
     ("RPUSH k 1", &["LINDEX k 0", "LLEN k", "LPOS k 1", "LRANGE k 0 1", "SORT_RO k"]),

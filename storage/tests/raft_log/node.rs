@@ -279,7 +279,8 @@ impl Node {
                 "entries are applied in order and once"
             );
             assert_eq!(entry.entry_type, EntryType::EntryNormal);
-            if let Some((key, value)) = std::str::from_utf8(&entry.data).unwrap().split_once('=') {
+            // A recovery appends an entry that is no text.
+            if let Some((key, value)) = String::from_utf8_lossy(&entry.data).split_once('=') {
                 self.model
                     .insert(key.to_owned().into(), value.to_owned().into());
             }

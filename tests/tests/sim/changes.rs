@@ -69,7 +69,10 @@ fn records_that_overtake_a_move_are_noticed() {
 #[test]
 fn a_relay_of_unsynced_entries_is_noticed() {
     let scenario = |seed, sabotage| {
-        let world = World::with_keys(Options::unsynced(seed).with(sabotage));
+        let world = World::with_keys(Options {
+            has_changes: true,
+            ..Options::unsynced(seed).with(sabotage)
+        });
         world.capture_changes();
         assert!(world.order(Action::TurnOn(1)));
         world.pin(0..=16_383, 1);

@@ -41,6 +41,7 @@ pub static COMMANDS: &[DataCommand] = &[
         count::bitrangeintarray,
     )
     .cost(Cost::Of(cost::bitcount))
+    .selecting(needs::span)
     .since(REDIS_8_12),
     DataCommand::read(docs::BITFIELD_RO, -2, BITMAP, &[READ], field::bitfield_ro)
         .selecting(needs::fields)

@@ -2,11 +2,11 @@
 //!
 //! The sets are read in place. Only a stored result is copied, because its destination may be one of the inputs.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::ops::{ControlFlow, Range};
 
 use keyspace::dataset::{Object, View};
-use keyspace::types::{Item, SetRef};
+use keyspace::types::{Expiring, Item, SetRef};
 use resp::Writer;
 
 use super::super::algebra::{Operation, look_up};
@@ -121,6 +121,7 @@ pub(super) fn store(
             // The order of a large set's members differs between replicas. That of a flat set does not.
             members.sort();
         }
+        members.inherit_expiries(operation, &view, &objects);
     }
     budget::reserve(ctx.txn, members.needed_bytes())?;
     let existed = ctx.txn.remove(destination)?;
@@ -129,6 +130,9 @@ pub(super) fn store(
         ctx.txn.edit_set(destination, |set, edit| {
             for member in members.iter() {
                 set.insert(member, edit);
+            }
+            for (member, at_ms) in &members.expiries {
+                set.set_expiry(member, Some(*at_ms), edit);
             }
         })?;
         ctx.txn.notify(event, destination);
@@ -144,6 +148,7 @@ pub(super) fn store(
 struct ResultMembers {
     bytes: Vec<u8>,
     spans: Vec<Range<usize>>,
+    expiries: BTreeMap<Vec<u8>, u64>,
 }
 
 impl ResultMembers {
@@ -154,8 +159,40 @@ impl ResultMembers {
         self.spans.push(start..self.bytes.len());
     }
 
+    /// A member gets its latest expiry in a union, its earliest in an intersection, and that of the first set in a difference.
+    fn inherit_expiries(
+        &mut self,
+        operation: Operation,
+        view: &View<'_>,
+        objects: &[Option<Object<'_>>],
+    ) {
+        let (sources, choose): (_, fn(u64, u64) -> u64) = match operation {
+            Operation::Unite => (objects, u64::max),
+            Operation::Intersect => (objects, u64::min),
+            Operation::Subtract => (&objects[..1], u64::min),
+        };
+        let sets = sources.iter().flatten().filter_map(|it| it.set());
+        let mut expiries = BTreeMap::new();
+        for set in sets.filter(|set| set.as_fields().is_some()) {
+            let mut inherit = |member: &[u8]| {
+                if let Some(Some(at_ms)) = set.expiry_of(member, |it| view.element_hash(it)) {
+                    let known = expiries.entry(member.to_vec()).or_insert(at_ms);
+                    *known = choose(*known, at_ms);
+                }
+            };
+            match operation {
+                Operation::Unite => {
+                    (set.iter()).for_each(|it| inherit(it.bytes(&mut itoa::Buffer::new())))
+                }
+                _ => self.iter().for_each(inherit),
+            }
+        }
+        self.expiries = expiries;
+    }
+
     fn needed_bytes(&self) -> usize {
-        budget::to_build(Group::Set, self.spans.len(), self.bytes.len())
+        let count = self.spans.len() + self.expiries.len();
+        budget::to_build(Group::Set, count, self.bytes.len())
     }
 
     fn sort(&mut self) {

@@ -236,7 +236,7 @@ pub(super) const ZMOVEMEMBER: &Doc = &Doc::new(
 .arguments(&[
     SOURCE,
     DESTINATION,
-    NX_OR_XX,
+    NX_OR_XX.optional(),
     Argument::block(
         "members",
         &[
