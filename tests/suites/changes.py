@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, nullcontext, suppress
 
 import redis
+
 from nodes import CLUSTER_ENABLED, Cluster, Moves, arguments, until
 
 CARTS = 300
@@ -75,7 +76,9 @@ class Writer:
                 lambda: client.set(cart, value, px=30),
                 # Too long for a record.
                 lambda: client.set(cart, value * 20_000),
-                lambda: client.eval("redis.call('set', KEYS[1], ARGV[1]) redis.call('rename', KEYS[1], KEYS[2])", 2, cart, f"{cart}b", value),
+                lambda: client.eval(
+                    "redis.call('set', KEYS[1], ARGV[1]) redis.call('rename', KEYS[1], KEYS[2])", 2, cart, f"{cart}b", value
+                ),
             ]
         )()
         job = (f"reminder:{self.steps}", f"job-{self.steps}")

@@ -605,3 +605,20 @@ fn expired_keys_on_disk_are_found() {
         .expired_on_disk(SweepCursor::default(), at_ms, 100_000);
     assert!(before.unwrap().expired.is_empty(), "not before their time");
 }
+
+#[test]
+fn a_collection_that_fills_memory_is_dropped_although_it_is_in_use() {
+    let mut bench = Bench::memory();
+    (0..8).for_each(|n| bench.set(&key(n), b"unsaved, and used long ago"));
+    bench.now_ms += 1_000_000;
+    bench.entry(0, |txn| {
+        let filled = txn.edit_set(b"busy", |set, edit| {
+            (0..20_000).all(|n| set.insert(&key(n), edit))
+        });
+        assert!(filled.unwrap());
+    });
+    let used = bench.dataset.data_bytes();
+    bench.limit(|it| it.maxmemory_bytes = used / 2);
+    assert_eq!(bench.dataset.drop_cold(100), 1);
+    assert!(bench.dataset.is_cold(DbIndex(0), b"busy"));
+}
