@@ -126,8 +126,11 @@ fn until_pops_share_entries(cluster: &Cluster) -> usize {
     leader
 }
 
-fn last_index(node: &Server) -> u64 {
-    node.client().info_number("raft", "raft_last_index")
+/// The index of the last entry that the node has executed. That of INFO lags.
+fn last_index(node: &Server) -> i64 {
+    let digest = node.client().call(&["RAFT.DIGEST"]).expect("a reply");
+    let index = digest.as_slice().and_then(|it| it[0].as_integer());
+    index.expect("an index")
 }
 
 /// The next reply, as words.

@@ -30,6 +30,7 @@ const KNOWN: &[(&[Other], &str, Rule)] = &[
     // TinyKV also accepts the other server's forms, and a spoilt command may be one.
     (REDIS, "HSETEX", Rule::Avoid(|command| has_word(command, "NX XX"))),
     (REDIS, "BITCOUNT", Rule::Avoid(|command| command.len() == 3)),
+    (BOTH, "MOVE", Rule::Avoid(|command| command.len() > 3)),
     (REDIS, HASH_EXPIRE, Rule::Avoid(|command| has_word(command, "XX") && has_word(command, "GT LT"))),
     (VALKEY, HASH_EXPIRE, Rule::Avoid(|command| !ends_with_fields(command, 1))),
     (VALKEY, "HGETEX", Rule::Avoid(|command| !ends_with_fields(command, 1))),
@@ -45,6 +46,13 @@ const KNOWN: &[(&[Other], &str, Rule)] = &[
     (REDIS, "SET", Rule::Avoid(|command| {
         let is_wrong = |pair: &[Vec<u8>]| has_word(&pair[..1], "IFDEQ IFDNE") && pair[1].len() != 16;
         has_word(command, "GET") && command.windows(2).any(is_wrong)
+    })),
+    // Later versions have corrected a trim that stops early, and the sum with 0 times infinity.
+    (REDIS, "XTRIM XADD", Rule::Avoid(|command| has_word(command, "ACKED") && has_word(command, "MAXLEN"))),
+    (BOTH, "ZINTER ZINTERSTORE", Rule::Avoid(|command| {
+        let weights = command.iter().skip_while(|arg| !arg.eq_ignore_ascii_case(b"WEIGHTS"));
+        let mut numbers = weights.filter_map(|arg| str::from_utf8(arg).ok()?.parse::<f64>().ok());
+        numbers.any(|it| it == 0.0 || it.is_infinite())
     })),
     // Both take a huge index for a small one.
     (BOTH, "LSET", Rule::Avoid(|command| command.iter().filter_map(|arg| integer(arg)).any(|it| i32::try_from(it).is_err()))),
