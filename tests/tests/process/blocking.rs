@@ -127,7 +127,7 @@ fn until_pops_share_entries(cluster: &Cluster) -> usize {
 }
 
 /// The index of the last entry that the node has executed. That of INFO lags.
-fn last_index(node: &Server) -> i64 {
+pub(crate) fn last_index(node: &Server) -> i64 {
     let digest = node.client().call(&["RAFT.DIGEST"]).expect("a reply");
     let index = digest.as_slice().and_then(|it| it[0].as_integer());
     index.expect("an index")

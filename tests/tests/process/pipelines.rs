@@ -8,6 +8,8 @@ use bytes::BytesMut;
 use resp::{Frame, encode_command};
 use tests::process::{Authority, Client, Cluster, Server, free_port, until};
 
+use crate::blocking::last_index;
+
 /// Requests of [`echoes`]: with [`VALUE_BYTES`], more than the sockets of both sides hold.
 const ECHOES: usize = 640;
 const VALUE_BYTES: usize = 100_000;
@@ -156,7 +158,6 @@ fn commands_transactions_and_messages_share_an_entry_and_keep_their_replies() {
         ),
         ("DEL list key", ":2\r\n"),
     ];
-    let last_index = || leader.client().info_number("raft", "raft_last_index");
     // With and without the transaction, and with the transaction first.
     for order in [&[0, 1, 2, 3, 4, 5][..], &[3, 4, 0, 1, 2, 5], &[0, 1, 2]] {
         for node in &cluster.nodes {
@@ -175,13 +176,10 @@ fn commands_transactions_and_messages_share_an_entry_and_keep_their_replies() {
                     ":1\r\n"
                 };
             }
-            let before = last_index();
+            let before = last_index(leader);
             assert_eq!(raw_replies(node, &lines), expected);
-            assert!(
-                last_index() - before < 8,
-                "{order:?}: {} entries",
-                last_index() - before
-            );
+            let entries = last_index(leader) - before;
+            assert!(entries < 8, "{order:?}: {entries} entries");
             for round in 0..12 {
                 let message = listener.reply().expect("a message");
                 assert_eq!(
