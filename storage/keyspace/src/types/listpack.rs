@@ -349,15 +349,32 @@ impl Listpack {
     /// Adds an element at the end.
     #[inline]
     pub fn push_back(&mut self, element: &[u8]) {
-        self.insert(self.end(), element);
+        self.append(|tail| tail.push(element));
     }
 
     /// Adds items at the end. Each is stored as [`Self::push_back`] stores its bytes.
     pub fn push_all<'a>(&mut self, items: impl Iterator<Item = Item<'a>>) {
-        let mut buffer = itoa::Buffer::new();
-        for item in items {
-            self.push_back(item.bytes(&mut buffer));
-        }
+        self.append(|tail| {
+            items.for_each(|item| match item {
+                Item::Bytes(bytes) => tail.push(bytes),
+                Item::Int(number) => tail.push_int(number),
+            });
+        });
+    }
+
+    /// Lets `fill` add elements at the end, and then updates the header once.
+    #[inline]
+    pub fn append(&mut self, fill: impl FnOnce(&mut Tail<'_>)) {
+        let end = self.bytes.pop();
+        let mut tail = Tail {
+            bytes: &mut self.bytes,
+            added: 0,
+        };
+        fill(&mut tail);
+        let added = tail.added;
+        self.bytes.extend(end);
+        self.write_size();
+        self.count(added);
     }
 
     /// Adds an element at the start.
@@ -382,8 +399,13 @@ impl Listpack {
     /// Puts an element in place of the entry at byte offset `at`; returns the offset after it.
     #[inline]
     pub fn replace(&mut self, at: usize, element: &[u8]) -> usize {
+        self.replace_item(at, Item::of(element))
+    }
+
+    /// Like [`Self::replace`], for an item that is stored as given.
+    pub fn replace_item(&mut self, at: usize, item: Item<'_>) -> usize {
         let old = self.size_at(at);
-        self.splice(at, old, Item::of(element))
+        self.splice(at, old, item)
     }
 
     /// Removes up to `count` entries from byte offset `at` on.
@@ -420,7 +442,9 @@ impl Listpack {
         if new > old {
             self.bytes.resize(before + new - old, 0);
         }
-        self.bytes.copy_within(tail..before, at + new);
+        if new != old {
+            self.bytes.copy_within(tail..before, at + new);
+        }
         if new < old {
             self.bytes.truncate(before - (old - new));
         }
@@ -456,6 +480,49 @@ impl Listpack {
     }
 }
 
+/// The open end of a listpack: see [`Listpack::append`].
+pub struct Tail<'a> {
+    bytes: &'a mut Vec<u8>,
+    added: isize,
+}
+
+impl Tail<'_> {
+    /// Adds an element.
+    #[inline]
+    pub fn push(&mut self, element: &[u8]) {
+        self.write(&ItemEncoding::of(Item::of(element)));
+    }
+
+    /// Adds a number.
+    #[inline]
+    pub fn push_int(&mut self, number: i64) {
+        self.write(&ItemEncoding::number(number));
+    }
+
+    #[inline]
+    fn write(&mut self, encoding: &ItemEncoding<'_>) {
+        let size = encoding.size();
+        // With the listpack's last byte.
+        self.bytes.reserve(size + backlen_bytes(size) + 1);
+        self.bytes.extend(encoding.head().copied());
+        if !encoding.body.is_empty() {
+            self.bytes.extend_from_slice(encoding.body);
+        }
+        self.bytes.extend(backlen(size));
+        self.added += 1;
+    }
+}
+
+/// The bytes that follow an entry of this size, so that it can be found from behind.
+#[inline]
+fn backlen(size: usize) -> impl Iterator<Item = u8> {
+    let width = backlen_bytes(size);
+    (0..width).map(move |place| {
+        let group = (size >> (7 * (width - 1 - place))) as u8 & 0x7f;
+        if place == 0 { group } else { group | 0x80 }
+    })
+}
+
 /// How an item is written.
 struct ItemEncoding<'a> {
     head: [u8; 9],
@@ -472,6 +539,7 @@ impl<'a> ItemEncoding<'a> {
         }
     }
 
+    #[inline]
     fn number(number: i64) -> Self {
         let mut head = [0; 9];
         let head_len = match number {
@@ -506,6 +574,7 @@ impl<'a> ItemEncoding<'a> {
         }
     }
 
+    #[inline]
     fn string(body: &'a [u8]) -> Self {
         let mut head = [0; 9];
         let len = body.len();
@@ -536,19 +605,21 @@ impl<'a> ItemEncoding<'a> {
         self.head_len + self.body.len()
     }
 
+    #[inline]
+    fn head(&self) -> impl Iterator<Item = &u8> {
+        self.head.iter().take(self.head_len)
+    }
+
     /// Writes encoding, data and the length of both into `room`, which has their size.
     fn write(&self, room: &mut [u8]) {
-        let size = self.size();
         let (head, rest) = room.split_at_mut(self.head_len.min(room.len()));
-        for (to, from) in head.iter_mut().zip(self.head) {
-            *to = from;
+        for (to, from) in head.iter_mut().zip(self.head()) {
+            *to = *from;
         }
-        let (body, backlen) = rest.split_at_mut(self.body.len().min(rest.len()));
+        let (body, last) = rest.split_at_mut(self.body.len().min(rest.len()));
         body.copy_from_slice(self.body.get(..body.len()).unwrap_or_default());
-        let width = backlen.len();
-        for (place, byte) in backlen.iter_mut().enumerate() {
-            let group = (size >> (7 * (width - 1 - place))) as u8 & 0x7f;
-            *byte = if place == 0 { group } else { group | 0x80 };
+        for (to, from) in last.iter_mut().zip(backlen(self.size())) {
+            *to = from;
         }
     }
 }

@@ -130,22 +130,26 @@ pub(in crate::dataset) fn push_value(object: &Object<'_>, out: &mut Vec<u8>) {
     }
 }
 
-/// Splits the first record off the packed `records`.
+/// Splits the first record off the packed `records`, and passes each name and value to `take`.
 #[inline]
-pub(in crate::dataset) fn split_record<'r>(records: &mut &'r [u8]) -> Result<Fields<'r>> {
-    let mut next = || {
-        let len = decode_varint(records)
-            .ok()
-            .and_then(|it| it.try_into().ok());
-        let bytes = len.and_then(|len: usize| records.split_off(..len));
-        bytes.ok_or_else(|| Error::corrupt("change record", "it is cut off"))
-    };
-    let mut fields = Fields::new();
-    loop {
-        match next()? {
-            [] if fields.is_empty() => return Err(Error::corrupt("change record", "it is empty")),
-            [] => return Ok(fields),
-            name => fields.push([name, next()?]),
-        }
+pub(in crate::dataset) fn split_record<'r>(
+    records: &mut &'r [u8],
+    mut take: impl FnMut([&'r [u8]; 2]),
+) -> Result<()> {
+    let mut name = split_part(records)?;
+    if name.is_empty() {
+        return Err(Error::corrupt("change record", "it is empty"));
     }
+    while !name.is_empty() {
+        take([name, split_part(records)?]);
+        name = split_part(records)?;
+    }
+    Ok(())
+}
+
+#[inline]
+fn split_part<'r>(records: &mut &'r [u8]) -> Result<&'r [u8]> {
+    let len = decode_varint(records).ok();
+    let part = len.and_then(|len| records.split_off(..len.try_into().ok()?));
+    part.ok_or_else(|| Error::corrupt("change record", "it is cut off"))
 }

@@ -41,7 +41,7 @@ impl Txn<'_> {
         let state = self.stream_state(rule);
         if last_id.is_some_and(|it| it.ms == u64::MAX) {
             while !records.is_empty() {
-                split_record(&mut records)?;
+                split_record(&mut records, drop)?;
                 state.dropped += 1;
             }
             state.owes_reset = true;
@@ -135,8 +135,13 @@ fn add(
     commands: &mut Commands,
 ) -> Result<()> {
     let previous = text_of(stream.as_ref().last_id());
-    let mut fields: Fields<'_> = split_record(records)?;
-    fields.insert(1, [b"prev", &previous]);
+    let mut fields = Fields::new();
+    split_record(records, |field| {
+        fields.push(field);
+        if fields.len() == 1 {
+            fields.push([b"prev", &previous]);
+        }
+    })?;
     let id = stream.add(id, &fields, edit);
     if let Some((commands, id)) = commands.as_mut().zip(id) {
         let head = [b"XADD", key, &text_of(id)].map(<[u8]>::to_vec);
@@ -151,6 +156,6 @@ fn text_of(id: StreamId) -> SmallVec<u8, 48> {
     let mut digits = itoa::Buffer::new();
     let mut text = SmallVec::from(digits.format(id.ms).as_bytes());
     text.push(b'-');
-    text.extend(digits.format(id.seq).as_bytes());
+    text.extend_from_slice_copy(digits.format(id.seq).as_bytes());
     text
 }

@@ -82,13 +82,13 @@ impl Node {
     /// A node whose first entry will have this id and these fields.
     pub(super) fn new<'f>(first: StreamId, names: impl ExactSizeIterator<Item = &'f [u8]>) -> Self {
         let mut listpack = Listpack::new();
-        push(&mut listpack, 0);
-        push(&mut listpack, 0);
-        push(&mut listpack, names.len() as i64);
-        for name in names {
-            listpack.push_back(name);
-        }
-        push(&mut listpack, 0);
+        listpack.append(|tail| {
+            tail.push_int(0);
+            tail.push_int(0);
+            tail.push_int(names.len() as i64);
+            names.for_each(|name| tail.push(name));
+            tail.push_int(0);
+        });
         Self { first, listpack }
     }
 
@@ -185,58 +185,53 @@ impl Node {
         })
     }
 
+    /// The numbers of live and of deleted entries.
+    fn counts(&self) -> [usize; 2] {
+        let mut numbers = self.listpack.as_ref().iter();
+        [(); 2].map(|()| numbers.next().and_then(Item::int).unwrap_or(0) as usize)
+    }
+
     /// The number of live entries.
     pub(super) fn live(&self) -> usize {
-        self.master().map_or(0, |master| master.live)
+        self.counts()[0]
     }
 
     /// True if an entry of this size should go into another node.
     pub(super) fn is_full_for(&self, bytes: usize, max_bytes: usize, max_entries: usize) -> bool {
-        let master = self.master();
-        let entries = master.map_or(0, |master| master.live + master.deleted);
+        let [live, deleted] = self.counts();
         (max_bytes > 0 && self.listpack.size_bytes() + bytes >= max_bytes)
-            || (max_entries > 0 && entries >= max_entries)
+            || (max_entries > 0 && live + deleted >= max_entries)
     }
 
     /// Adds an entry, whose id is the greatest.
     pub(super) fn append(&mut self, id: StreamId, fields: &[[&[u8]; 2]]) {
-        let Some(master) = self.master() else {
-            return;
-        };
-        let names = master.names.clone().take(master.fields);
-        let same = master.fields == fields.len()
-            && names.zip(fields).all(|(name, [other, _])| name.is(other));
-        let live = master.live;
-        let listpack = &mut self.listpack;
-        push(listpack, if same { SAME_FIELDS } else { 0 });
-        push(listpack, id.ms.wrapping_sub(self.first.ms) as i64);
-        push(listpack, id.seq.wrapping_sub(self.first.seq) as i64);
-        if !same {
-            push(listpack, fields.len() as i64);
-        }
-        for [name, value] in fields {
+        let mut master = self.listpack.as_ref().iter();
+        let [live, _, names] = [(); 3].map(|()| master.next().and_then(Item::int).unwrap_or(0));
+        let same = names == fields.len() as i64
+            && (fields.iter().zip(master)).all(|([name, _], known)| known.is(name));
+        self.listpack.append(|tail| {
+            tail.push_int(if same { SAME_FIELDS } else { 0 });
+            tail.push_int(id.ms.wrapping_sub(self.first.ms) as i64);
+            tail.push_int(id.seq.wrapping_sub(self.first.seq) as i64);
+            let len = fields.len() as i64;
             if !same {
-                listpack.push_back(name);
+                tail.push_int(len);
             }
-            listpack.push_back(value);
-        }
-        let own = if same {
-            fields.len()
-        } else {
-            fields.len() * 2 + 1
-        };
-        push(listpack, own as i64 + 3);
-        self.set_counts(live + 1, None);
+            for [name, value] in fields {
+                if !same {
+                    tail.push(name);
+                }
+                tail.push(value);
+            }
+            tail.push_int(if same { len + 3 } else { len * 2 + 4 });
+        });
+        self.set_counts(live as usize + 1, None);
     }
 
     fn set_counts(&mut self, live: usize, deleted: Option<usize>) {
-        let mut buffer = itoa::Buffer::new();
-        let next = self
-            .listpack
-            .replace(LIVE_AT, buffer.format(live).as_bytes());
+        let next = self.listpack.replace_item(LIVE_AT, Item::Int(live as i64));
         if let Some(deleted) = deleted {
-            self.listpack
-                .replace(next, buffer.format(deleted).as_bytes());
+            self.listpack.replace_item(next, Item::Int(deleted as i64));
         }
     }
 
@@ -325,8 +320,4 @@ impl Node {
             self.set_counts(live - marks.len(), Some(deleted + marks.len()));
         }
     }
-}
-
-fn push(listpack: &mut Listpack, number: i64) {
-    listpack.push_back(itoa::Buffer::new().format(number).as_bytes());
 }
