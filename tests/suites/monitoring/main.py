@@ -77,7 +77,7 @@ def main() -> None:
     followers = [node for node in nodes if node.connect().info("raft")["raft_role"] != "leader"]
     check_stage("replicate", followers, followers[0], given.work)
     check_stage("append", nodes, first, given.work)
-    assert "in the stage" in second.call("LATENCY DOCTOR")
+    assert "ms of that" in second.call("LATENCY DOCTOR")
     assert "###" in first.call("LATENCY GRAPH fsync")
 
     stop = Event()

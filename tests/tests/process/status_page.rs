@@ -170,6 +170,7 @@ fn one_slow_command_is_only_for_the_doctor_and_many_are_a_warning() {
         &["ACL", "SETUSER", USER, "on", ">pw", "~*", "+@all"][..],
         &["AUTH", USER, "pw"],
         &["CONFIG", "SET", "slowlog-log-slower-than", "0"],
+        &["CLIENT", "SETNAME", "checkout"],
         &["SET", "key", "x"],
     ] {
         assert_eq!(client.text(command), "OK");
@@ -178,14 +179,20 @@ fn one_slow_command_is_only_for_the_doctor_and_many_are_a_warning() {
         let shown = figures(port);
         let mut found = shown["findings"].as_array().expect("a list").iter();
         found
-            .find(|it| it["problem"].to_string().contains("of user"))
+            .find(|it| it["problem"].to_string().contains("(user "))
             .map(|it| it["tone"].clone())
     };
     let doctor = client.text(&["LATENCY", "DOCTOR"]);
     assert!(
-        doctor.contains(r"Node 1: SET of user \u{1b}[2Jshop took"),
+        doctor.contains(
+            r#"Node 1: SET on the key "key" from the client checkout (user \u{1b}[2Jshop) took"#
+        ),
         "{doctor:?}"
     );
+    let rules = |rule| ["ACL", "SETUSER", USER, rule];
+    assert_eq!(client.text(&rules("-slowlog")), "OK");
+    let doctor = client.text(&["LATENCY", "DOCTOR"]);
+    assert!(doctor.contains("Node 1: SET from the client"), "{doctor:?}");
     assert_eq!(tone(), None);
     for _ in 0..100 {
         client.text(&["GET", "key"]);

@@ -6,6 +6,8 @@ use storage::proto::stats::WriteTimes;
 pub struct WriteStage {
     /// In replies and metrics.
     pub name: &'static str,
+    /// What a command does meanwhile, in the manual's words.
+    pub activity: &'static str,
     /// What to look at when it is slow.
     pub advice: &'static str,
 }
@@ -14,23 +16,28 @@ pub struct WriteStage {
 pub const STAGES: [WriteStage; 5] = [
     WriteStage {
         name: "queue",
+        activity: "waiting for its turn",
         advice: "The command waited its turn: behind an earlier fsync, for an election, for a collection to be loaded, or for the slots \
-                 of a transaction across Regions. Look at the other slow commands of that moment, and at the disk and the CPU of the leader.",
+                 of a transaction across shards. Look at the other slow commands of that moment, and at the disk and the CPU of the leader.",
     },
     WriteStage {
         name: "append",
+        activity: "waiting for the leader's disk",
         advice: "The leader was slow to write and fsync its log. Give it a faster disk, or one that nobody else writes to.",
     },
     WriteStage {
         name: "replicate",
+        activity: "waiting for the followers",
         advice: "The followers were slow to confirm. Check their disks, their CPU and the network between the nodes.",
     },
     WriteStage {
         name: "apply",
+        activity: "being executed",
         advice: "This command, or one before it, was slow to execute. Look for scripts and for commands on large values, and split them.",
     },
     WriteStage {
         name: "reply",
+        activity: "on the way back to the client",
         advice: "The answer was slow to reach the client's connection. Check the CPU of its node, and the network to the leader.",
     },
 ];

@@ -113,7 +113,11 @@ fn graph(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Command
 async fn doctor(call: AdminCall) -> CommandResult<BytesMut> {
     let reports = Reports::collect(&call.shared).await;
     let mut found = findings::of_cluster(&call.shared, &reports);
-    found.extend(findings::of_slowest_commands(&call.shared, &reports));
+    found.extend(findings::of_slowest_commands(
+        &call.shared,
+        &reports,
+        &call.login,
+    ));
     found.extend(findings::of_size(&call.shared));
     let mut text = findings::describe(&found);
     for event in LatencyEvent::ALL {

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use base::acl::User;
 use base::stats::STAGES;
 use raftstore::clock::wall_ms;
+use storage::ids::DbIndex;
 use storage::proto::stats::{Finding, Report, SlowCommand};
 
 use super::finding;
 use crate::health::report::Reports;
 use crate::services::Shared;
-use crate::services::registry::CommandHandler;
+use crate::services::registry::{CommandHandler, RegistryEntry};
 
 /// Older slow commands cause no finding.
 const RECENT_MS: u64 = 60_000;
@@ -19,14 +21,20 @@ const FREQUENT_SECONDS: usize = 10;
 /// They are also frequent if they nearly fill a report, which may then cover only a moment.
 const FREQUENT_COMMANDS: usize = 100;
 
-/// Explains the slowest recent command of each node.
-pub fn of_slowest_commands(shared: &Shared, reports: &Reports) -> Vec<Finding> {
-    of_nodes(shared, reports, |_| true)
+/// Explains the slowest recent command of each node. It names the key only if `reader` may read the slow log.
+pub fn of_slowest_commands(shared: &Shared, reports: &Reports, reader: &User) -> Vec<Finding> {
+    let slow_log = shared.registry.by_full_name(b"slowlog|get");
+    let may_read = |it: &RegistryEntry| {
+        reader
+            .check(&it.profile, &[b"slowlog", b"get"], DbIndex(0))
+            .is_ok()
+    };
+    of_nodes(shared, reports, |_| true, slow_log.is_some_and(may_read))
 }
 
-/// The same, but only for nodes on which slow commands are frequent.
+/// The same, but only for nodes on which slow commands are frequent. It is for the status page, which shows the slow log anyway.
 pub fn of_frequent_slow_commands(shared: &Shared, reports: &Reports) -> Vec<Finding> {
-    of_nodes(shared, reports, are_frequent)
+    of_nodes(shared, reports, are_frequent, true)
 }
 
 fn are_frequent(recent: &[&SlowCommand]) -> bool {
@@ -38,18 +46,20 @@ fn of_nodes(
     shared: &Shared,
     reports: &Reports,
     matter: fn(&[&SlowCommand]) -> bool,
+    names_keys: bool,
 ) -> Vec<Finding> {
+    let entry_of = |command: &SlowCommand| shared.registry.by_name(command.args.first()?);
     // SAVE and other commands of operators are expected to take their time.
     let is_data = |command: &&SlowCommand| {
-        let entry = command
-            .args
-            .first()
-            .and_then(|name| shared.registry.by_name(name));
-        entry.is_some_and(|entry| matches!(entry.runs, CommandHandler::Data(_)))
+        entry_of(command).is_some_and(|entry| matches!(entry.runs, CommandHandler::Data(_)))
     };
     let of_node = |report: &Report| {
         let slow: Vec<_> = recent(&report.slow, wall_ms()).filter(is_data).collect();
-        let found = of_slowest(slow.iter().copied()).filter(|_| matter(&slow))?;
+        let slowest = (slow.iter().max_by_key(|it| it.duration_us)).filter(|_| matter(&slow))?;
+        let args: Vec<&[u8]> = slowest.args.iter().map(AsRef::as_ref).collect();
+        let first_key = entry_of(slowest)?.spec.keys.positions(&args).next();
+        let key = first_key.filter(|_| names_keys).and_then(|at| args.get(at));
+        let found = explain(slowest, key.copied())?;
         Some(finding(
             format!("Node {}: {}", report.store_id, found.problem),
             &found.advice,
@@ -63,12 +73,17 @@ fn recent(slow: &[SlowCommand], now_ms: u64) -> impl Iterator<Item = &SlowComman
         .filter(move |it| it.unix_ms + RECENT_MS >= now_ms)
 }
 
-/// Explains the slowest command. Its arguments are left out: LATENCY DOCTOR needs no permission to see them.
-fn of_slowest<'s>(slow: impl Iterator<Item = &'s SlowCommand>) -> Option<Finding> {
-    let slowest = slow.max_by_key(|command| command.duration_us)?;
+fn explain(slowest: &SlowCommand, key: Option<&[u8]>) -> Option<Finding> {
     let ms = |us: u64| us as f64 / 1000.0;
+    let on_key = key.map_or_else(String::new, |it| {
+        format!(" on the key \"{}\"", it.escape_ascii())
+    });
+    let client = match &slowest.client_name[..] {
+        "" => &slowest.address,
+        name => name,
+    };
     let problem = format!(
-        "{} of user {} took {:.1} ms",
+        "{}{on_key} from the client {client} (user {}) took {:.1} ms",
         slowest.args.first()?.to_ascii_uppercase().escape_ascii(),
         slowest.user,
         ms(slowest.duration_us)
@@ -81,9 +96,9 @@ fn of_slowest<'s>(slow: impl Iterator<Item = &'s SlowCommand>) -> Option<Finding
         {
             Some((stage, us)) => finding(
                 format!(
-                    "{problem}, {:.1} of them in the stage {}.",
+                    "{problem}, and spent {:.1} ms of that {}.",
                     ms(*us),
-                    stage.name
+                    stage.activity
                 ),
                 stage.advice,
             ),
@@ -101,25 +116,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_slowest_recent_write_is_explained_by_its_longest_stage() {
-        let write = |unix_ms, stages_us: [u64; 5]| SlowCommand {
-            unix_ms,
-            duration_us: stages_us.iter().sum(),
-            args: vec!["set".into(), "secret".into()],
+    fn a_slow_write_is_explained_by_its_longest_stage() {
+        let write = SlowCommand {
+            unix_ms: 8,
+            duration_us: 40_000,
+            args: vec!["set".into(), "cart:1".into(), "secret".into()],
             user: "shop".to_owned(),
-            stages_us: stages_us.to_vec(),
+            client_name: "checkout".to_owned(),
+            stages_us: vec![500, 38_000, 1_500, 0, 0],
             ..SlowCommand::default()
         };
-        let slow = [
-            write(9, [11_000, 0, 0, 0, 0]),
-            write(8, [500, 38_000, 1_500, 0, 0]),
-            write(1, [90_000; 5]),
-        ];
         let expected = finding(
-            "SET of user shop took 40.0 ms, 38.0 of them in the stage append.",
+            "SET on the key \"cart:1\" from the client checkout (user shop) took 40.0 ms, and spent 38.0 ms of that waiting for the \
+             leader's disk.",
             STAGES[1].advice,
         );
-        assert_eq!(of_slowest(recent(&slow, RECENT_MS + 5)), Some(expected));
-        assert_eq!(of_slowest(recent(&slow, RECENT_MS + 10)), None);
+        assert_eq!(explain(&write, Some(b"cart:1")), Some(expected));
+        let slow = [write];
+        assert_eq!(recent(&slow, RECENT_MS + 8).count(), 1);
+        assert_eq!(recent(&slow, RECENT_MS + 9).count(), 0);
     }
 }
