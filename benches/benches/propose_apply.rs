@@ -415,9 +415,6 @@ fn ident() -> StoreIdent {
 
 fn region() -> Region {
     Region {
-        stores: Vec::new(),
-        next_store_id: 0,
-        observers: Vec::new(),
         id: FIRST_REGION.get(),
         start_slot: 0,
         end_slot: SLOT_COUNT.into(),
@@ -431,6 +428,7 @@ fn region() -> Region {
             store_id: 1,
         }],
         hash_seed: b"0123456789abcdef".to_vec().into(),
+        ..Region::default()
     }
 }
 

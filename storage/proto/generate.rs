@@ -7,8 +7,8 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 
 /// The package of each file is its name below `tinykv`.
-const PACKAGES: [&str; 8] = [
-    "backup", "changes", "command", "stats", "remote", "shard", "store", "raft",
+const PACKAGES: [&str; 9] = [
+    "backup", "changes", "command", "stats", "remote", "shard", "standby", "store", "raft",
 ];
 
 fn main() -> anyhow::Result<()> {

@@ -17,7 +17,7 @@
 //! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands; payloads of future RDB versions; hosts for clients; shorter waits for frozen members; `maxdisk`; transactions across Regions; search |
 //! | 16 | reads without leases; CONFIG SET on one node overrides the others; checks and purges bounded in bytes; victims that must still have an expiry; scripts that leave their slot are undone; packed elements in change sets; `memory-only`; sizes in the records of collections; consumer groups, searches in lists, long trims and intersections on parts; long strings apart from their keys; synonyms, dictionaries, suggestions and settings of search, and more options of indexes |
 //! | 17 | a budget for DUMP; limits on the catalog, and entries with only the changed users; timestamps by the wall clock; a primary's write that fails in part stops its link; corrected RESTORE, XREAD `+`, XSETID, trims with DELREF, geospatial searches and ARLASTITEMS; snapshots from memory; a Reset that keeps functions and search indexes; `memory-only` with sharding; a connection for heartbeats; followers that limit their window; messages only to nodes with subscribers; writes that carry the version of the users; the commands, options, JSON paths and compact hashes of Redis 8.10 |
-//! | 18 | scripts and transactions that reach a limit are undone; corrected XREADGROUP with CLAIM and JSON paths with `~`; RAFT.SWITCH BACK; replicas that notice a replaced primary; the location of backups as a setting, and no evictions after the setting `noeviction`; typed calls between nodes; scripts that carry the version of the users; change streams; expiring members of sets, and other commands, values and corrections of Redis 8.12 |
+//! | 18 | scripts and transactions that reach a limit are undone; corrected XREADGROUP with CLAIM and JSON paths with `~`; RAFT.SWITCH BACK; replicas that notice a replaced primary; the location of backups as a setting, and no evictions after the setting `noeviction`; typed calls between nodes; scripts that carry the version of the users; change streams; standby sites; expiring members of sets, and other commands, values and corrections of Redis 8.12 |
 
 use std::fmt;
 
@@ -193,6 +193,9 @@ pub const CHECKED_USERS: Level = Level(18);
 
 /// From here on the settings of the cluster may have rules for change streams.
 pub const CHANGE_STREAMS: Level = Level(18);
+
+/// Members at a standby site.
+pub const SITES: Level = Level(18);
 
 /// From here on entries hold the commands, values and corrections of Redis 8.12 and Valkey 9.2, and members of sets may expire.
 pub const REDIS_8_12: Level = Level(18);

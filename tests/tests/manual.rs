@@ -55,7 +55,6 @@ const NO_DIRECTIVES: &[&str] = &[
     "iids-duplicates",
     "import-unfinished",
     "include",
-    "json-auto-create-deep-paths",
     "next-start",
     "no-writes",
     "omem-shared",

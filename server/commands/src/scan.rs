@@ -23,9 +23,18 @@ pub fn cursor(text: &[u8]) -> CommandResult<u64> {
     parse_wrapping_u64(text).ok_or(CommandError::INVALID_CURSOR)
 }
 
-/// The COUNT in all arguments of SCAN; 1 if they are invalid.
+/// The position of the cursor in all arguments of SCAN or BLESS SCAN.
+pub fn cursor_position(args: &[&[u8]]) -> usize {
+    1 + usize::from(args[0].eq_ignore_ascii_case(b"BLESS"))
+}
+
+/// The COUNT in those arguments; 1 if they are invalid.
 pub fn count_of_keys(args: &[&[u8]]) -> usize {
-    key_count(&mut Args::new(&args[1..])).unwrap_or(1)
+    let count = match cursor_position(args) {
+        1 => key_count(&mut Args::after(args, 1)),
+        at => crate::key::bless::scan_count(&mut Args::after(args, at)),
+    };
+    count.unwrap_or(1)
 }
 
 /// The kind of elements that a scan visits.

@@ -11,6 +11,7 @@ use storage::ids::{PeerId, RegionId, StoreId};
 use storage::level::Level;
 use storage::proto::command as pb;
 
+use crate::shared::checkpoint_hold::CheckpointHold;
 use crate::shared::directives::{SharedPriority, UpgradeHold};
 use crate::shared::identity::SharedIdentity;
 use crate::shared::lease::{LEASE_MARGIN_PERCENT, ReadLeases};
@@ -73,6 +74,8 @@ pub struct StoreOptions {
     pub active_expire: Arc<AtomicBool>,
     /// Keeps entries in the log for backups, if backups are enabled.
     pub log_pin: Option<LogPin>,
+    /// Delays the checkpoints of a standby node.
+    pub checkpoint_hold: CheckpointHold,
 }
 
 /// The size limits, such as when flat collections become large, as the operator last set them. Clones share the value.

@@ -110,6 +110,10 @@ fn answer_node_call(shared: &Arc<Shared>, id: RegionId, call: NodeCall, reply: F
         NodeCall::Report(query, method) => spawn(shared, reply, |shared| async move {
             Ok(method.respond(report::own(query.topic(), &shared).await))
         }),
+        NodeCall::Standby(query, method) => spawn(shared, reply, |shared| async move {
+            let report = ops::standby::answer(&shared, query).await;
+            Ok(method.respond(report.map_err(|_| ASK_AGAIN)?))
+        }),
         NodeCall::Uses(batch, method) => spawn(shared, reply, |shared| async move {
             let region = shared.regions.get(id).ok_or(ASK_AGAIN)?;
             Ok(method.respond(region.count_uses(batch).await))

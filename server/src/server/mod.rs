@@ -198,6 +198,7 @@ async fn serve(
         never = cache::keep_room(shared) => never,
         never = memory_guard::run(shared) => never,
         never = follow_root::run(shared) => never,
+        never = ops::standby::run(shared) => never,
         never = announce::keep_address(shared) => never,
         never = rejoin::when_removed(shared, identity.is_vacant) => never,
         never = record::keep_current(shared) => never,

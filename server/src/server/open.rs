@@ -16,8 +16,8 @@ use ops::cluster::directory::{self, Contents};
 use ops::cluster::identity;
 use os::allocator;
 use raftstore::{
-    LogPin, OpenDataset, PeerConfig, ReadLeases, RegionThreads, SharedIdentity, SharedLimits,
-    SharedPriority, StoreOptions, StoreThread, UpgradeHold, boot,
+    CheckpointHold, LogPin, OpenDataset, PeerConfig, ReadLeases, RegionThreads, SharedIdentity,
+    SharedLimits, SharedPriority, StoreOptions, StoreThread, UpgradeHold, boot,
 };
 use state_machine::Machine;
 use storage::dirs;
@@ -250,6 +250,7 @@ pub(super) struct Opener {
     pub(super) upgrade_hold: UpgradeHold,
     pub(super) identity: SharedIdentity,
     pub(super) reserve: Arc<Reserve>,
+    checkpoint_hold: CheckpointHold,
     /// Every log gets a sibling of it, because backups can be turned on at any time.
     log_pin: LogPin,
 }
@@ -282,6 +283,7 @@ impl Opener {
         store: StoreId,
         raft: &Arc<dyn Engine>,
         reserve: Arc<Reserve>,
+        checkpoint_hold: CheckpointHold,
     ) -> std::io::Result<Self> {
         let (links, tick) = (StoreLinks::new()?, Duration::from_millis(TICK_MS));
         let sync_interval =
@@ -304,6 +306,7 @@ impl Opener {
             upgrade_hold: UpgradeHold::new(settings.hold_upgrade),
             identity: SharedIdentity::default(),
             log_pin: LogPin::default(),
+            checkpoint_hold,
             reserve,
         })
     }
@@ -343,6 +346,7 @@ impl Opener {
             checkpoint_bytes: settings.checkpoint_size_bytes as usize,
             checkpoint_interval: Duration::from_millis(settings.checkpoint_interval_ms),
             log_pin: Some(self.log_pin.sibling()),
+            checkpoint_hold: self.checkpoint_hold.clone(),
             active_expire: Arc::clone(&self.active_expire),
         };
         let threads = self

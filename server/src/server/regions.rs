@@ -145,10 +145,20 @@ impl RegionManager {
 impl ManagedRegions {
     /// Creates and ends Regions as the map asks. Returns false if work is left.
     fn adjust(&mut self) -> bool {
+        // Until then, the map lists the replicas of the cluster that a promotion has replaced.
+        let status = self.shared.regions.root().status();
+        if status.members.list.is_empty() || status.applied_index < status.members.promoted_at {
+            return false;
+        }
         let (shard, mut is_done) = (self.shared.regions.root().shard(), true);
         let map = shard.map();
         let mut over = self.lives.clone();
-        over.retain(|id, record| map.is_over(*id, record.replica_id));
+        over.retain(|id, record| {
+            // A promotion to the newest point would bring the Region back.
+            let is_needed = map.has_ended(*id) && self.shared.standby.hold.limit(*id).is_some();
+            is_done &= !is_needed;
+            map.is_over(*id, record.replica_id) && !is_needed
+        });
         for listed in &map.regions {
             // The lost Region ends only after the recovered Region is created.
             if let Some(recovery_source) = self.due_recovery_source(map, listed) {

@@ -11,6 +11,7 @@ use keyspace::dataset::FlushedRecords;
 use node::region::Region;
 use node::route::Regions;
 use node::services::registry::Registry;
+use node::services::standby::Standby;
 use node::services::{Shared, settings};
 use node::store::counters::Counters;
 use node::store::{StopMode, Store};
@@ -86,7 +87,14 @@ pub(super) fn start(
         .recognising(pending_requests)
         .with_stats(stats)
         .with_users(acl::CommandDirectory::new(settings.users.clone(), commands))?;
-    let opener = Opener::start(&settings, identity.store, &engines.raft, reserve)?;
+    let standby = Standby::open(&settings.dir, &identity.cluster_id)?;
+    let opener = Opener::start(
+        &settings,
+        identity.store,
+        &engines.raft,
+        reserve,
+        standby.hold.clone(),
+    )?;
     bootstrap_guard::hold_if_in_doubt(
         &settings,
         &identity,
@@ -134,7 +142,13 @@ pub(super) fn start(
     if identity.is_restarted && !identity.is_vacant {
         regions.note_restart();
     }
-    let shared = Arc::new(Shared::new(store, regions, registry, crate::COMMIT));
+    let shared = Arc::new(Shared::new(
+        store,
+        regions,
+        registry,
+        standby,
+        crate::COMMIT,
+    ));
     let (links, limits, priority, upgrade_hold) = (
         Arc::clone(&opener.links),
         opener.limits.clone(),

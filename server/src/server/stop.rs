@@ -55,7 +55,8 @@ pub(super) async fn until_requested(shared: &Shared) -> anyhow::Result<StopMode>
         .each()
         .iter()
         .for_each(|region| region.begin_to_stop());
-    if how == StopMode::Now || !settings.memory_only {
+    // A standby node has its keys and its whole log on disk.
+    if how == StopMode::Now || !settings.memory_only || shared.standby.hold.is_on() {
         return Ok(how);
     }
     let mut regions = shared.regions.each().to_vec();
@@ -149,7 +150,8 @@ pub(super) async fn finish(shared: &Shared, how: StopMode) {
             .map(|region| hand_over(shared, region).instrument(region_span(region.id()))),
     )
     .await;
-    if how != StopMode::Now {
+    // A standby node may write no checkpoint beyond its point.
+    if how != StopMode::Now && !shared.standby.hold.is_on() {
         join_all(
             regions
                 .iter()

@@ -110,6 +110,13 @@ pub fn end(raft: &dyn Engine, id: RegionId, replica_id: u64) -> Result<LifeRecor
     note(raft, id, Life::Ended, replica_id, batch)
 }
 
+/// Deletes the record of an ended Peer, whose data is gone. That is safe only in a new cluster, where it has never voted.
+pub fn forget(raft: &dyn Engine, id: RegionId) -> Result<()> {
+    let mut batch = WriteBatch::new();
+    batch.delete(keys::region_life(id));
+    raft.write(batch, Durability::Synced)
+}
+
 /// Deletes what is left of an ended Region's log.
 pub fn delete_log(raft: &dyn Engine, id: RegionId) -> Result<()> {
     let [start, end] = [0, u64::MAX].map(|index| keys::log_entry(id, LogIndex(index)));

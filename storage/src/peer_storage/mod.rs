@@ -47,6 +47,7 @@ mod large;
 pub mod life;
 pub mod marks;
 pub mod open;
+pub mod promote;
 pub mod read;
 pub mod ready;
 pub mod recover;

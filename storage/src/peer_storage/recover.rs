@@ -34,14 +34,28 @@ pub fn recover(
     supersedes: bool,
 ) -> Result<()> {
     let former: StoreIdent = read_required(&*engines.kv, &keys::store_ident(), "StoreIdent")?;
+    restart_missing_log(engines, region_id)?;
+    let batches = left_alone(engines, region_id, options, StoreId(former.store_id))?;
+    change_cluster(engines, batches, cluster_id, supersedes)
+}
+
+/// Writes the Root's batches, and with them the id of this node's new cluster.
+pub(super) fn change_cluster(
+    engines: &Engines,
+    batches: (WriteBatch, WriteBatch),
+    cluster_id: &[u8],
+    supersedes: bool,
+) -> Result<()> {
+    let former: StoreIdent = read_required(&*engines.kv, &keys::store_ident(), "StoreIdent")?;
     let mut former_cluster_ids = former_cluster_ids(engines)?;
-    former_cluster_ids.extend(supersedes.then(|| former.cluster_id.clone()));
+    // A repeated promotion finds its own id.
+    if supersedes && former.cluster_id != cluster_id {
+        former_cluster_ids.push(former.cluster_id.clone());
+    }
     let ident = StoreIdent {
         cluster_id: cluster_id.to_vec().into(),
         ..former
     };
-    restart_missing_log(engines, region_id)?;
-    let batches = left_alone(engines, region_id, options, StoreId(ident.store_id))?;
     let bootstrap = BootstrapState {
         former_cluster_ids,
         ..BootstrapState::first(&ident, &Region::default())
@@ -93,7 +107,12 @@ fn left_alone(
             raft.put(key, entry::encode(&found)?);
         }
     }
-    append_restart(engines, region_id, &mut raft)?;
+    let state = read_required(
+        &*engines.raft,
+        &keys::raft_state(region_id),
+        "RaftLocalState",
+    )?;
+    append_restart(region_id, state, None, &mut raft)?;
 
     let mut region = storage.region().clone();
     region.next_store_id = region
@@ -109,6 +128,7 @@ fn left_alone(
     }];
     region.stores.retain(|other| other.store_id == store);
     region.observers.clear();
+    region.sites = None;
     region.epoch.get_or_insert_default().conf_ver += 1;
     let state = RegionLocalState::normal(region);
     let applied = RaftApplyState {
@@ -124,21 +144,26 @@ fn left_alone(
     Ok((raft, kv))
 }
 
-/// Ends the log with the entry that tells change streams of the lost writes. Without rules it does nothing, as in older versions.
-fn append_restart(engines: &Engines, region_id: RegionId, raft: &mut WriteBatch) -> Result<()> {
-    let key = keys::raft_state(region_id);
-    let mut state: RaftLocalState = read_required(&*engines.raft, &key, "RaftLocalState")?;
+/// Ends the log of this `state` with the entry that tells change streams of the lost writes. Without rules it does nothing, as in older
+/// versions. The entry executes `first` before that.
+pub(super) fn append_restart(
+    region_id: RegionId,
+    mut state: RaftLocalState,
+    first: Option<Action>,
+    raft: &mut WriteBatch,
+) -> Result<()> {
     state.last_index += 1;
-    let request = Request {
+    let request = |action| Request {
         region: region_id.get(),
         shard_command: Some(Box::new(ShardCommand {
-            action: Some(Action::RestartChanges(Empty {})),
+            action: Some(action),
             revision: 0,
         })),
         ..Request::default()
     };
+    let actions = first.into_iter().chain([Action::RestartChanges(Empty {})]);
     let data = RaftCmdRequest {
-        requests: vec![request],
+        requests: actions.map(request).collect(),
         ..RaftCmdRequest::default()
     };
     let restart = Entry {
@@ -151,7 +176,7 @@ fn append_restart(engines: &Engines, region_id: RegionId, raft: &mut WriteBatch)
         keys::log_entry(region_id, LogIndex(restart.index)),
         entry::encode(&restart)?,
     );
-    raft.put(key, state.encode_to_vec());
+    raft.put(keys::raft_state(region_id), state.encode_to_vec());
     Ok(())
 }
 

@@ -90,6 +90,8 @@ pub struct EntryLimits {
     pub stream_idmp_duration: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "14")]
     pub stream_idmp_maxsize: ::core::option::Option<u64>,
+    #[prost(bool, tag = "15")]
+    pub creates_json_paths: bool,
 }
 /// One connection's pipelined batch. Replies are encoded for `protocol`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -506,6 +508,15 @@ pub struct MemberStep {
 pub struct MembershipChange {
     #[prost(message, repeated, tag = "1")]
     pub steps: ::prost::alloc::vec::Vec<MemberStep>,
+    /// replaces the Region's
+    #[prost(message, optional, tag = "2")]
+    pub sites: ::core::option::Option<super::store::Sites>,
+    /// the directive `site` of a node that joins the Root
+    #[prost(string, tag = "3")]
+    pub site: ::prost::alloc::string::String,
+    /// the same of the member that it has asked
+    #[prost(string, tag = "4")]
+    pub home_site: ::prost::alloc::string::String,
 }
 /// The context of an entry that changes the configuration: the data that Raft's own message lacks.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -517,6 +528,12 @@ pub struct MembershipEntry {
     /// the replica ids of new members, by node
     #[prost(btree_map = "uint64, uint64", tag = "3")]
     pub replica_ids: ::prost::alloc::collections::BTreeMap<u64, u64>,
+    /// replaces the Region's
+    #[prost(message, optional, tag = "4")]
+    pub sites: ::core::option::Option<super::store::Sites>,
+    /// this learner has caught up, and gets no vote
+    #[prost(uint64, tag = "5")]
+    pub observer: u64,
 }
 /// With `fields`, the key is a hash with expired fields, and expire_at_ms is when the first one expired.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1010,6 +1027,8 @@ pub enum MemberAction {
     Remove = 2,
     SetAddress = 3,
     Demote = 4,
+    Observe = 5,
+    SetSites = 6,
 }
 impl MemberAction {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1023,6 +1042,8 @@ impl MemberAction {
             Self::Remove => "Remove",
             Self::SetAddress => "SetAddress",
             Self::Demote => "Demote",
+            Self::Observe => "Observe",
+            Self::SetSites => "SetSites",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1033,6 +1054,8 @@ impl MemberAction {
             "Remove" => Some(Self::Remove),
             "SetAddress" => Some(Self::SetAddress),
             "Demote" => Some(Self::Demote),
+            "Observe" => Some(Self::Observe),
+            "SetSites" => Some(Self::SetSites),
             _ => None,
         }
     }

@@ -3,6 +3,9 @@
 use super::store::JsonModule;
 
 impl JsonModule {
+    /// The directive with which writes create the missing objects on their path.
+    pub const PATH_CREATION: &str = "json-auto-create-deep-paths";
+
     /// The module whose rules are those of TinyKV.
     pub const REDIS_8_8: Self = Self::redis(80_800);
 
@@ -10,6 +13,7 @@ impl JsonModule {
     pub const VALKEY: Self = Self {
         is_of_valkey: true,
         version: 0,
+        creates_paths: None,
     };
 
     /// RedisJSON of this version.
@@ -17,6 +21,7 @@ impl JsonModule {
         Self {
             is_of_valkey: false,
             version,
+            creates_paths: None,
         }
     }
 

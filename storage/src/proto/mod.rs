@@ -33,6 +33,10 @@ pub mod remote;
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod shard;
+/// A standby site.
+#[rustfmt::skip]
+#[allow(missing_docs, unreachable_pub, clippy::all)]
+pub mod standby;
 /// The state that a node keeps besides records.
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]

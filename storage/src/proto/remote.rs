@@ -67,14 +67,14 @@ pub mod question {
     }
 }
 /// A call about state that is outside the log.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeQuery {
-    #[prost(oneof = "node_query::Topic", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "node_query::Topic", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub topic: ::core::option::Option<node_query::Topic>,
 }
 /// Nested message and enum types in `NodeQuery`.
 pub mod node_query {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Topic {
         /// UsersAnswer: fetches or announces the users
         #[prost(message, tag = "1")]
@@ -106,6 +106,9 @@ pub mod node_query {
         /// none, once this blocked client has left the Region's queue
         #[prost(message, tag = "10")]
         GiveUp(super::super::command::Origin),
+        /// tinykv.standby.Report
+        #[prost(message, tag = "11")]
+        Standby(super::super::standby::Query),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -324,7 +324,7 @@ pub struct ShardCommand {
     pub revision: u64,
     #[prost(
         oneof = "shard_command::Action",
-        tags = "1, 2, 3, 4, 5, 6, 29, 31, 7, 8, 9, 10, 23, 24, 25, 28, 26, 27, 32, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 33, 34, 35, 36, 37"
+        tags = "1, 2, 3, 4, 5, 6, 29, 31, 7, 8, 9, 10, 23, 24, 25, 28, 26, 27, 32, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 33, 34, 35, 36, 37, 38"
     )]
     pub action: ::core::option::Option<shard_command::Action>,
 }
@@ -434,6 +434,9 @@ pub mod shard_command {
         /// the request names the stream's slot
         #[prost(message, tag = "37")]
         DeliverChanges(super::super::changes::ChangeBatch),
+        /// a standby site goes on alone, with these replicas
+        #[prost(message, tag = "38")]
+        Promote(super::Placements),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -449,6 +452,14 @@ pub struct MoveReplica {
     pub to: u64,
     #[prost(enumeration = "Reason", tag = "4")]
     pub reason: i32,
+    /// a replica may join or leave at the other site meanwhile
+    #[prost(bool, tag = "5")]
+    pub has_sites: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Placements {
+    #[prost(btree_map = "uint64, message", tag = "1")]
+    pub by_region: ::prost::alloc::collections::BTreeMap<u64, Placement>,
 }
 /// The nodes that should lead, by Region.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -543,6 +554,8 @@ pub struct MovedKey {
     /// of a collection that has no records at the source, as in a snapshot from memory
     #[prost(bytes = "bytes", optional, tag = "12")]
     pub all_elements: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(bool, tag = "13")]
+    pub is_blessed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MovedElement {

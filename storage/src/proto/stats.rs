@@ -282,6 +282,9 @@ pub struct Report {
     /// the directive hold-upgrade
     #[prost(bool, tag = "22")]
     pub holds_upgrade: bool,
+    /// the directive
+    #[prost(string, tag = "23")]
+    pub site: ::prost::alloc::string::String,
     /// of the node's stream for Redis replicas, if it has one
     #[prost(string, tag = "30")]
     pub stream_id: ::prost::alloc::string::String,

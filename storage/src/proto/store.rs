@@ -93,9 +93,26 @@ pub struct Region {
     /// above every id ever assigned: ids are never reused
     #[prost(uint64, tag = "8")]
     pub next_store_id: u64,
-    /// the learners that have been voters
+    /// the learners that have caught up, and get no vote
     #[prost(uint64, repeated, tag = "9")]
     pub observers: ::prost::alloc::vec::Vec<u64>,
+    /// absent in a cluster that has never had a standby site
+    #[prost(message, optional, tag = "10")]
+    pub sites: ::core::option::Option<Sites>,
+    /// the first entry after the promotion of a standby site. Changes of members before it are void
+    #[prost(uint64, tag = "11")]
+    pub promoted_at: u64,
+}
+/// Only the Root has the names.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Sites {
+    #[prost(string, tag = "1")]
+    pub primary: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub standby: ::prost::alloc::string::String,
+    /// ascending
+    #[prost(uint64, repeated, tag = "3")]
+    pub standby_stores: ::prost::alloc::vec::Vec<u64>,
 }
 /// Where a node is reached: by clients at `port`, with TLS at `tls_port` (0: nowhere), by other nodes at `bus_port`. A node that
 /// serves clients with TLS only has `port` equal to `tls_port`.
@@ -219,6 +236,9 @@ pub struct JsonModule {
     pub is_of_valkey: bool,
     #[prost(uint32, tag = "2")]
     pub version: u32,
+    /// json-auto-create-deep-paths, if the server has reported it
+    #[prost(bool, optional, tag = "3")]
+    pub creates_paths: ::core::option::Option<bool>,
 }
 /// A system record: CLIENT PAUSE. Times are the Region's.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -95,6 +95,7 @@ impl Shard {
             }
             Action::Follow(source) => is_current && self.follow(source),
             Action::Recover(recovery) => self.recover(recovery),
+            Action::Promote(placements) => self.map.promote(placements),
             Action::Pin(pin) => self.pin(*pin),
             Action::AddRegion(region) => is_current && self.add_region(region),
             Action::RemoveRegion(id) => is_current && self.remove_region(RegionId(*id)),

@@ -10,7 +10,7 @@
 
 use crate::ids::{RegionId, StoreId};
 use crate::proto::shard::placed_replica::State;
-use crate::proto::shard::{Leaders, Map, MoveReplica, PlacedReplica, Placement};
+use crate::proto::shard::{Leaders, Map, MoveReplica, PlacedReplica, Placement, Placements};
 use crate::proto::store::Region;
 
 impl Placement {
@@ -129,6 +129,7 @@ impl Map {
             from,
             to,
             reason,
+            has_sites,
         }: MoveReplica,
     ) -> bool {
         let Some(placement) = self.placements.get_mut(&region) else {
@@ -137,7 +138,7 @@ impl Map {
         let has = |store| placement.replica_of(StoreId(store)).is_some();
         let counts = if to == 0 {
             placement.mark_leaving(from, reason)
-        } else if placement.is_settled()
+        } else if (has_sites || placement.is_settled())
             && !has(to)
             && (from == 0 || has(from))
             && !self.leaving.contains(&to)
@@ -156,6 +157,20 @@ impl Map {
         };
         self.is_balanced &= !counts;
         counts
+    }
+
+    /// Leaves only the replicas of a standby site. No Region has initial members any more: a new replica gets a snapshot.
+    pub(super) fn promote(&mut self, promoted: &Placements) -> bool {
+        self.placements.clone_from(&promoted.by_region);
+        let replicas = self.placements.values().flat_map(|it| &it.replicas);
+        self.last_replica_id = replicas.fold(self.last_replica_id, |last, it| last.max(it.id));
+        for region in &mut self.regions {
+            region.peers.clear();
+            region.stores.clear();
+        }
+        self.leaving.clear();
+        self.is_balanced = false;
+        true
     }
 
     pub(super) fn set_leaders(&mut self, leaders: &Leaders) -> bool {
@@ -230,7 +245,7 @@ mod tests {
             region: 2,
             from,
             to,
-            reason: 0,
+            ..MoveReplica::default()
         })
     }
 

@@ -345,10 +345,11 @@ impl Scene {
     pub(super) fn check_cut(&self, cutting: &Cutting) {
         let entries = &self.record.borrow().entries;
         let inside = cutting
-            .indexes()
-            .flat_map(|(region, index)| entries.range((region, 0)..=(region, index.get())));
+            .marks()
+            .flat_map(|(region, mark)| entries.range((region, 0)..=(region, mark.index.get())));
         let sent_ns = inside.map(|(_, it)| it.sent_ns).max().unwrap_or(0);
-        for (region, index) in cutting.indexes() {
+        for (region, mark) in cutting.marks() {
+            let index = mark.index;
             let next = entries.get(&(region, index.get() + 1));
             assert!(
                 next.is_none_or(|it| it.executed_ns >= sent_ns),

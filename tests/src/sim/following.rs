@@ -62,13 +62,13 @@ impl Store {
         self.barrier(FIRST_REGION).await.ok()?;
         self.next_for_members(status).filter(|it| *it == step)?;
         tracing::info!(target: "sim", "{} leads Region {region}: {step:?}", self.id);
+        let change = |change| follow_root::change_request(status, &self.root_members(), change);
         let request = match step {
             MembershipAction::Add(store, replica_id) => {
-                status.change_request(MemberAction::AddLearner, store, replica_id)
+                change((MemberAction::AddLearner, store, replica_id))
             }
-            MembershipAction::Remove(store) => {
-                status.change_request(MemberAction::Remove, store, 0)
-            }
+            MembershipAction::Remove(store) => change((MemberAction::Remove, store, 0)),
+            MembershipAction::FollowSites => change((MemberAction::SetSites, self.id, 0)),
             MembershipAction::ReplicaAdded(replica_id) => {
                 return self.report(status, Action::ReplicaAdded(replica_id)).await;
             }

@@ -21,7 +21,10 @@ pub(super) fn change_request(steps: &[(MemberAction, u64)]) -> Request {
     };
     let steps = steps.iter().map(step).collect();
     Request {
-        membership: Some(Box::new(MembershipChange { steps })),
+        membership: Some(Box::new(MembershipChange {
+            steps,
+            ..MembershipChange::default()
+        })),
         ..Request::default()
     }
 }

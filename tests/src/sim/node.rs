@@ -398,9 +398,6 @@ impl Node {
 fn bootstrap_region(peers: &[(StoreId, PeerId)]) -> storage::proto::store::Region {
     use storage::proto::store::{Peer, Region, RegionEpoch};
     Region {
-        stores: Vec::new(),
-        next_store_id: 0,
-        observers: Vec::new(),
         id: FIRST_REGION.get(),
         start_slot: 0,
         end_slot: storage::ids::SLOT_COUNT.into(),
@@ -417,6 +414,7 @@ fn bootstrap_region(peers: &[(StoreId, PeerId)]) -> storage::proto::store::Regio
             })
             .collect(),
         hash_seed: HASH_SEED.to_vec().into(),
+        ..Region::default()
     }
 }
 

@@ -35,6 +35,7 @@ impl Placing {
         NodeInfo {
             zone: zone.map(|it| it.to_string()).unwrap_or_default(),
             health: NodeHealth::Up,
+            is_standby: false,
         }
     }
 }
@@ -138,7 +139,7 @@ impl World {
             region,
             from,
             to,
-            reason: 0,
+            ..MoveReplica::default()
         });
         // The command takes effect only once the Region's previous change is complete.
         self.complete(async move |store| {

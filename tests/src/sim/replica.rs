@@ -80,6 +80,7 @@ impl Running {
             Some(root) => root.beside(dataset, pending, replica_id > 0)?,
         };
         let options = StoreOptions {
+            checkpoint_hold: Default::default(),
             reserve: Arc::clone(&scene.reserve),
             checkpoint_bytes: CHECKPOINT_BYTES[usize::from(scene.options.memory_only)],
             checkpoint_interval: Duration::from_secs(60),

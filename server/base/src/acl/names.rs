@@ -8,7 +8,7 @@ use super::{profile, sentinel};
 const OF_OTHER_SERVERS: &str = "@gears @graph @pathhash @ratelimit @triggers \
     acl|delrole acl|digest acl|getrole acl|roles acl|setrole \
     backup backup|abort backup|cleanup backup|help backup|list backup|seal backup|start backup|status \
-    bf.debug bitconvert bitroarop bless bless|clear bless|get bless|help bless|scan bless|set cf.compact cf.debug \
+    bf.debug bitconvert bitroarop bless|help cf.compact cf.debug \
     cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|cancelslotmigrations cluster|delslots cluster|delslotsrange \
     cluster|failover cluster|flushslot cluster|flushslots cluster|forget cluster|getslotmigrations cluster|links cluster|meet \
     cluster|migrateslots cluster|migration cluster|replicate cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot \

@@ -3,7 +3,7 @@
 use keyspace::types::stream::IdmpWindow;
 
 use super::directives::Directive;
-use super::fields::{LONG_MAX, int_of, memory_of};
+use super::fields::{LONG_MAX, bool_of, int_of, memory_of};
 use super::kind::DirectiveKind;
 
 /// The rows.
@@ -113,6 +113,14 @@ pub const ROWS: &[Directive] = &[
         memory_of!(limits.hll_sparse_max_bytes, 0, LONG_MAX),
         "The maximum size of a HyperLogLog that uses the sparse encoding. A larger HyperLogLog is converted to the dense encoding, which \
          takes 12 KB.",
+    )
+    .run_time(),
+    Directive::new(
+        "json-auto-create-deep-paths",
+        "no",
+        bool_of!(limits.creates_json_paths),
+        "Whether a JSON write creates the missing objects on its path. In a cluster, the leader's value applies. See \
+         docs/json.md#create-missing-paths.",
     )
     .run_time(),
     Directive::new(

@@ -130,8 +130,8 @@ fn class(event: &str) -> u8 {
         TYPE_CHANGED => b'c',
         "evicted" => b'e',
         "set" | "setrange" | "setbit" | "append" | "incrby" | "incrbyfloat" | "pfadd" => b'$',
-        "del" | "expire" | "persist" | "restore" | "rename_from" | "rename_to" | "move_from"
-        | "move_to" | "copy_to" | "ts.incrby" | "ts.decrby" => b'g',
+        "bless" | "unbless" | "del" | "expire" | "persist" | "restore" | "rename_from"
+        | "rename_to" | "move_from" | "move_to" | "copy_to" | "ts.incrby" | "ts.decrby" => b'g',
         "sortstore" => b'l',
         // An event of a type that Redis has as a module, such as `json.set`.
         _ if event.contains('.') => b'd',

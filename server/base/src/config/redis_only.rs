@@ -324,11 +324,6 @@ const SWITCHED_OFF: &[(&str, &str, &str)] = &[
         "TinyKV does not speak Gopher; remove this line",
     ),
     (
-        "json-auto-create-deep-paths",
-        "no",
-        "JSON commands do not create missing parents; remove this line, and have clients create them",
-    ),
-    (
         "preload-file",
         "",
         "replace this line by import with the path of the RDB file, of the append-only file, or of its directory",
@@ -456,7 +451,6 @@ mod tests {
             ("maxclients-reserved", "0", "16", "warning"),
             ("maxmemory-scripts", "0", "5%", "warning"),
             ("bitmap-default-roaring", "no", "yes", "refused"),
-            ("json-auto-create-deep-paths", "no", "yes", "refused"),
             ("preload-file", "''", "rdb:/a.rdb", "refused"),
             ("tls-alt-cert-file", "''", "rsa.crt", "refused"),
             ("tls-expected-peer-name", "''", "kv.example.com", "refused"),

@@ -144,6 +144,8 @@ pub struct Settings {
     pub root_voters: u32,
     /// Empty: this node shares its zone with no other.
     pub zone: String,
+    /// The site that this node joins. Empty: the cluster's first site.
+    pub site: String,
     pub ordered_pipelines: bool,
     /// 0: none.
     pub sentinel_port: u16,
@@ -443,6 +445,7 @@ impl Settings {
             shard_weigh_interval_seconds: 60,
             root_voters: 9,
             zone: String::new(),
+            site: String::new(),
             ordered_pipelines: true,
             sentinel_port: 0,
             sentinel_master_name: String::new(),

@@ -85,6 +85,16 @@ pub const ROWS: &[Directive] = &[
     .per_node()
     .own(),
     Directive::new(
+        "site",
+        "\"\"",
+        DirectiveKind::Text { form: "name", get: |s| s.site.clone(), set: set_site },
+        "The data centre or cloud region of this node. A node that joins with another site than the cluster's becomes a standby: it \
+         has all data, but no vote. The site is fixed when the node joins. Nodes without a site belong to the site `main`. See \
+         docs/standby.md.",
+    )
+    .per_node()
+    .own(),
+    Directive::new(
         "ordered-pipelines",
         "yes",
         bool_of!(ordered_pipelines),
@@ -104,6 +114,22 @@ fn set_zone(settings: &mut Settings, name: &str) -> Result<(), String> {
     }
     name.clone_into(&mut settings.zone);
     Ok(())
+}
+
+/// Checks the name of a site. It stands unquoted in INFO, in errors and in the labels of metrics.
+pub fn check_site(name: &str) -> Result<(), String> {
+    const MAX_BYTES: usize = 63;
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.".contains(it);
+    match name.len() <= MAX_BYTES && name.chars().all(is_plain) {
+        true => Ok(()),
+        false => Err(format!(
+            "give a name of at most {MAX_BYTES} letters, digits, hyphens, underscores and dots"
+        )),
+    }
+}
+
+fn set_site(settings: &mut Settings, name: &str) -> Result<(), String> {
+    check_site(name).map(|()| name.clone_into(&mut settings.site))
 }
 
 impl Settings {

@@ -29,8 +29,8 @@ use super::work::{CountFn, Work};
 
 pub(super) use size::string_bytes;
 pub(super) use visits::{
-    BYTES_COMBINED, bitcount, bitop, bitpos, compared_digest, copy, digest, dump, element_scan,
-    key_scan, keys, lcs, linsert, lpos, lrem, xautoclaim, xpending,
+    BYTES_COMBINED, bitcount, bitop, bitpos, blessed_scan, compared_digest, copy, digest, dump,
+    element_scan, key_scan, keys, lcs, linsert, lpos, lrem, xautoclaim, xpending,
 };
 
 /// Returns the fuel for these arguments, the name first. An error reply means that the command fails, and costs nothing more.

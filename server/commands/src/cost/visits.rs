@@ -8,6 +8,7 @@ use super::size::{fuel_to_copy, fuel_to_store, len_at, string_bytes};
 use super::{BYTES_READ, BYTES_WRITTEN};
 use crate::args::Args;
 use crate::error::CommandResult;
+use crate::key::bless;
 use crate::number::parse_i64;
 use crate::scan;
 use crate::string::has_digest;
@@ -209,6 +210,12 @@ pub(crate) fn keys(view: &View<'_>, _: &[&[u8]]) -> CommandResult<u64> {
 pub(crate) fn key_scan(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     let count = scan::key_count(&mut Args::after(args, 1))?;
     Ok(view.len().min(count as u64) * KEY_WALKED)
+}
+
+/// BLESS SCAN cursor NO-EVICT [COUNT count]
+pub(crate) fn blessed_scan(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let count = bless::scan_count(&mut Args::after(args, 2))?;
+    Ok(view.blessed_len().min(count) as u64 * KEY_WALKED)
 }
 
 /// HSCAN, SSCAN or ZSCAN key cursor [option ...]

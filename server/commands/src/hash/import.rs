@@ -197,7 +197,7 @@ pub(super) fn set(
             "ERR value count does not match fieldset field count",
         ));
     };
-    ctx.txn.remove(key)?;
+    ctx.txn.remove_value(key, !pairs.is_empty())?;
     set_fields(ctx, key, &pairs)?;
     out.ok();
     Ok(())

@@ -40,7 +40,8 @@ pub(super) fn arrappend(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let rules = &Rules::of_write(ctx);
-    let each = EachMatch::parse(rules, "json.arrappend", Changes::ArrayEnds, args)?;
+    let mut each = EachMatch::parse(rules, "json.arrappend", Changes::ArrayEnds, args)?;
+    each.seed = Some(Shape::Array);
     let values = parse_values(args.rest(), rules)?;
     let results = each.run_on_arrays(ctx, |_, len| {
         Ok((Change::Insert(len, &values), len + values.len()))
@@ -55,8 +56,9 @@ pub(super) fn arrinsert(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let rules = &Rules::of_write(ctx);
-    let each = EachMatch::parse(rules, "json.arrinsert", Changes::Arrays, args)?;
+    let mut each = EachMatch::parse(rules, "json.arrinsert", Changes::Arrays, args)?;
     let (index, values) = (integer(args.bytes()?)?, parse_values(args.rest(), rules)?);
+    each.seed = (index == 0).then_some(Shape::Array);
     let results = each.run_on_arrays(ctx, |_, len| {
         // Valkey accepts any negative index for an empty array.
         if index.unsigned_abs() > len as u64 && !(rules.is_valkey() && len == 0 && index < 0) {

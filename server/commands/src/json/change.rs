@@ -7,6 +7,7 @@ use keyspace::types::json::{Json, JsonValue, PAGE_MAX_BYTES, Shape};
 use resp::Writer;
 use smallvec::SmallVec;
 
+use super::create::Creation;
 use super::editor::Editor;
 use super::meter::BYTES_COPIED;
 use super::path::{self, Child, Path, Ways};
@@ -106,6 +107,8 @@ pub(super) struct EachMatch<'a> {
     pub(super) changes: Changes,
     pub(super) key: &'a [u8],
     pub(super) path: &'a [u8],
+    /// The value from which the command starts in a place that it creates. Without one, it creates none.
+    pub(super) seed: Option<Shape<'static>>,
 }
 
 /// A result for each match; `None` where the type was wrong.
@@ -117,8 +120,10 @@ pub(super) struct Results<R> {
 }
 
 /// The matches of a command that cannot fail any more.
-struct Checked<'v, R> {
+struct Checked<'a, 'v, R> {
     ways: Ways,
+    /// Further matches, which begin with this value.
+    creation: Option<(Creation<'a>, JsonValue)>,
     /// The plan, if there is one match.
     only: Option<(Change<'v>, R)>,
     /// The match whose result is the reply, unless that is the last one.
@@ -141,6 +146,7 @@ impl<'a> EachMatch<'a> {
             changes,
             key,
             path,
+            seed: None,
         })
     }
 
@@ -151,19 +157,24 @@ impl<'a> EachMatch<'a> {
         decide: impl Fn(Match<'_>) -> Plan<'v, R>,
     ) -> CommandResult<Results<R>> {
         let Checked {
-            ways,
+            mut ways,
+            creation,
             mut only,
             replied,
             part_in_array,
         } = plan(ctx, self.rules, self.key, |root| {
             self.check(root.ok_or(NO_KEY)?, &decide)
         })?;
-        let mut order: SmallVec<u32, 2> = (0..ways.len() as u32).collect();
-        if self.is_deepest_first() {
-            order.sort_by_key(|nth| Reverse(ways.get(*nth as usize).len()));
-        }
-        let mut each: SmallVec<_, 1> = order.iter().map(|_| None).collect();
+        let mut each = SmallVec::new();
         edit(ctx, self.key, self.event, |editor| {
+            if let Some((creation, seed)) = &creation {
+                (ways, only) = (creation.create(editor, seed.json()), None);
+            }
+            let mut order: SmallVec<u32, 2> = (0..ways.len() as u32).collect();
+            if self.is_deepest_first() {
+                order.sort_by_key(|nth| Reverse(ways.get(*nth as usize).len()));
+            }
+            each.extend(order.iter().map(|_| None));
             for nth in order {
                 let way = ways.get(nth as usize);
                 // A match may contain an earlier match, or repeat it. So its change is planned again.
@@ -183,7 +194,7 @@ impl<'a> EachMatch<'a> {
                 }
             }
         })?;
-        if let Some(nth) = replied {
+        if let Some(nth) = replied.filter(|_| creation.is_none()) {
             each.truncate(nth + 1);
         }
         Ok(Results {
@@ -201,9 +212,10 @@ impl<'a> EachMatch<'a> {
         &self,
         root: Json<'_>,
         decide: &impl Fn(Match<'_>) -> Plan<'v, R>,
-    ) -> CommandResult<Checked<'v, R>> {
+    ) -> CommandResult<Checked<'a, 'v, R>> {
         let meter = &self.rules.meter;
-        let ways = Path::parse(self.path, self.rules)?.ways(root, self.rules)?;
+        let path = Path::parse(self.path, self.rules)?;
+        let ways = path.ways(root, self.rules)?;
         self.rules.check_places(ways.len())?;
         self.check_nested(root, &ways)?;
         let (is_trial, mut only, mut added_bytes) = (ways.len() > 1, None, 0);
@@ -244,11 +256,37 @@ impl<'a> EachMatch<'a> {
             is_trial && self.is_deepest_first() && path::is_legacy(self.path, self.rules);
         let replied = replies_one.then(|| last_in_redis(root, &ways)).flatten();
         Ok(Checked {
+            creation: self.check_creation(root, &path, &ways, decide)?,
             ways,
             only,
             replied,
             part_in_array,
         })
+    }
+
+    /// The places to create beside the matches at `ways`, and their first value.
+    fn check_creation<'v, R>(
+        &self,
+        root: Json<'_>,
+        path: &Path<'a>,
+        ways: &Ways,
+        decide: &impl Fn(Match<'_>) -> Plan<'v, R>,
+    ) -> CommandResult<Option<(Creation<'a>, JsonValue)>> {
+        let Some(seed) = self.seed.filter(|_| self.rules.creates_beside(ways.len())) else {
+            return Ok(None);
+        };
+        let seed = JsonValue::of(seed);
+        let trial = decide(Match {
+            value: seed.json(),
+            is_trial: true,
+            root: seed.json(),
+            way: &[],
+        });
+        let planned = trial.as_ref().ok().and_then(Option::as_ref);
+        let size = planned.map_or((0, 0), |(change, _)| change.size(seed.json()));
+        // A wrong operand is an error only if a place needs it.
+        let creation = Creation::find(root, path, size, self.rules)?;
+        creation.map(|it| trial.map(|_| (it, seed))).transpose()
     }
 
     /// Other modules change an outer array first, and then miss the inner ones.

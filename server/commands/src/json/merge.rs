@@ -25,16 +25,20 @@ pub(super) fn merge(
     let rules = &Rules::of_write(ctx);
     uncertain(rules.is_valkey(), "JSON.MERGE")?;
     let patch = rules.parse_value(text, None)?;
-    let places = plan(ctx, rules, key, |root| {
-        let target = Target::find(root, path, &patch, Condition::Always, rules)?;
+    let (creation, places) = plan(ctx, rules, key, |root| {
+        let mut target = Target::find(root, path, &patch, Condition::Always, rules)?;
         match root {
-            Some(root) if !target.values.is_empty() => {
-                Places::check(root, target.values, patch.json(), rules)
-            }
-            _ => Ok(Places::New(target)),
+            Some(root) if !target.values.is_empty() => Ok((
+                target.creation.take(),
+                Places::check(root, target.values, patch.json(), rules)?,
+            )),
+            _ => Ok((None, Places::New(target))),
         }
     })?;
     let is_stored = edit(ctx, key, "json.merge", |editor| {
+        if let Some(creation) = creation {
+            creation.create(editor, patch.json());
+        }
         places.merge(editor, patch.json())
     })?;
     write_stored(is_stored, out);

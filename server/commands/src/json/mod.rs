@@ -6,6 +6,7 @@
 mod array;
 mod change;
 mod cost;
+mod create;
 mod docs;
 mod editor;
 mod found;

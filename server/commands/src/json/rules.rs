@@ -6,7 +6,9 @@
 
 use keyspace::dataset::View;
 use keyspace::types::json::{ALTERED, JsonValue, Precision};
-use storage::level::{BOUNDED_COMMANDS, EXACT_JSON, Level, NEWEST, REDIS_8_10, UNAMBIGUOUS_TILDE};
+use storage::level::{
+    BOUNDED_COMMANDS, EXACT_JSON, Level, NEWEST, REDIS_8_10, REDIS_8_12, UNAMBIGUOUS_TILDE,
+};
 use storage::proto::store::JsonModule;
 
 use super::meter::Meter;
@@ -33,6 +35,18 @@ const COPIES_OF_VALUE: usize = 3;
 /// FPHA converts each number to a float, and holds it twice meanwhile.
 const BYTES_OF_ROUNDED: usize = 18;
 
+/// Whether a write creates the missing objects on its path.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PathCreation {
+    Never,
+    Always,
+    /// Redis 8.12 seems to have the setting off. But it passes on only writes that have changed something, so a write without a place
+    /// shows that the setting is on.
+    WithoutPlace,
+    /// The same below [`REDIS_8_12`], where such a write is refused.
+    Uncertain,
+}
+
 /// The rules and the meter of one JSON command.
 pub struct Rules {
     /// False below [`EXACT_JSON`].
@@ -45,6 +59,7 @@ pub struct Rules {
     pub(super) is_copied: bool,
     /// That server's module, if it is known.
     pub(super) module: Option<JsonModule>,
+    pub(super) path_creation: PathCreation,
     pub(super) meter: Meter,
 }
 
@@ -63,6 +78,7 @@ impl Rules {
             is_unambiguous: level >= UNAMBIGUOUS_TILDE,
             is_copied: false,
             module: None,
+            path_creation: PathCreation::Never,
             meter,
         }
     }
@@ -87,7 +103,20 @@ impl Rules {
         let level = ctx.txn.level();
         let module = ctx.txn.json_module().filter(|_| level >= EXACT_JSON);
         let is_new = |module: JsonModule| !module.is_of_valkey && module.version >= V8_10;
+        let is_on_here = level >= REDIS_8_12 && ctx.txn.limits().creates_json_paths;
+        let path_creation = match module {
+            None if is_on_here => PathCreation::Always,
+            Some(module) if module.is_of_redis_8_12() && level >= REDIS_8_10 => {
+                match module.creates_paths.unwrap_or(is_on_here) {
+                    _ if level < REDIS_8_12 => PathCreation::Uncertain,
+                    true => PathCreation::Always,
+                    false => PathCreation::WithoutPlace,
+                }
+            }
+            _ => PathCreation::Never,
+        };
         Self {
+            path_creation,
             is_exact: level >= EXACT_JSON,
             has_expressions: level >= REDIS_8_10 && module.is_none_or(is_new),
             // A primary has accepted the write, so it has meant a member.
@@ -139,15 +168,34 @@ impl Rules {
         self.is_redis_before(V8_4) && !self.module.is_some_and(is_fixed)
     }
 
-    /// Refuses a write of Redis 8.12 whose path leads to no place here, because Redis may have created the path.
+    /// Whether a write creates its missing places, if it finds this many others.
+    #[inline]
+    pub(super) fn creates_beside(&self, places: usize) -> bool {
+        match self.path_creation {
+            PathCreation::Always => true,
+            PathCreation::WithoutPlace => places == 0,
+            PathCreation::Never | PathCreation::Uncertain => false,
+        }
+    }
+
+    /// Refuses a write whose path leads to no place here, if Redis may have created the path.
     #[inline]
     pub(super) fn check_places(&self, places: usize) -> CommandResult {
         uncertain(
-            places == 0
-                && self.is_redis_8_10()
-                && self.module.is_some_and(JsonModule::is_of_redis_8_12),
+            places == 0 && self.path_creation == PathCreation::Uncertain,
             "a path that does not exist, which Redis creates with json-auto-create-deep-paths yes",
         )
+    }
+
+    /// The rules for a write of several values. Redis passes it on even if one of them has no place.
+    pub(super) fn for_several(mut self) -> Self {
+        if self.path_creation == PathCreation::WithoutPlace {
+            self.path_creation = match self.module.and_then(|it| it.creates_paths) {
+                Some(_) => PathCreation::Never,
+                None => PathCreation::Uncertain,
+            };
+        }
+        self
     }
 
     /// Refuses a client's extra arguments. Redis ignores and propagates them.

@@ -14,6 +14,8 @@ use crate::error::{CommandError, CommandResult};
 /// One operation of arithmetic.
 struct Operation {
     event: &'static str,
+    /// The value of a number that is created. `None` if there is no natural one.
+    starts_at: Option<i64>,
     on_integers: fn(i128, i128) -> Option<i128>,
     on_floats: fn(f64, f64) -> f64,
     /// Valkey computes it with floats, and converts a whole result to an integer.
@@ -84,7 +86,8 @@ impl Operation {
         out: &mut Writer<'_>,
     ) -> CommandResult {
         let rules = &Rules::of_write(ctx);
-        let each = EachMatch::parse(rules, self.event, Changes::Scalars, args)?;
+        let mut each = EachMatch::parse(rules, self.event, Changes::Scalars, args)?;
+        each.seed = self.starts_at.map(|it| Shape::Number(Number::Integer(it)));
         let operand = Operand::parse(args.bytes()?);
         let mut results = each.run(ctx, |found| {
             let Shape::Number(value) = found.value.shape() else {
@@ -145,6 +148,7 @@ pub(super) fn numincrby(
 ) -> CommandResult {
     let sum = Operation {
         event: "json.numincrby",
+        starts_at: Some(0),
         on_integers: i128::checked_add,
         on_floats: |value, operand| value + operand,
         is_rounded_in_valkey: false,
@@ -160,6 +164,7 @@ pub(super) fn nummultby(
 ) -> CommandResult {
     let product = Operation {
         event: "json.nummultby",
+        starts_at: None,
         on_integers: i128::checked_mul,
         on_floats: |value, operand| value * operand,
         is_rounded_in_valkey: true,
@@ -175,6 +180,7 @@ pub(super) fn numpowby(
 ) -> CommandResult {
     let power = Operation {
         event: "json.numpowby",
+        starts_at: None,
         on_integers: |base, exponent| base.checked_pow(exponent.try_into().ok()?),
         // The system's `pow` may differ between replicas.
         on_floats: libm::pow,
@@ -204,6 +210,7 @@ pub(super) fn strappend(
         changes: Changes::Strings,
         key,
         path,
+        seed: Some(Shape::String(b"")),
     };
     let results = each.run(ctx, |found| {
         let Shape::String(text) = found.value.shape() else {

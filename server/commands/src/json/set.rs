@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use keyspace::types::json::{Json, JsonValue, Precision, Shape};
 use resp::Writer;
 
+use super::create::Creation;
 use super::editor::Editor;
 use super::path::{self, NamedWay, Path, Ways};
-use super::rules::{Rules, uncertain};
+use super::rules::{PathCreation, Rules, uncertain};
 use super::{check_room, document, edit, plan};
 use crate::args::Args;
 use crate::context::WriteContext;
@@ -30,6 +31,8 @@ pub(super) struct Target<'a, W = Ways> {
     /// The objects that get the value as a new member.
     objects: W,
     name: Cow<'a, [u8]>,
+    /// The places whose path is created first.
+    pub(super) creation: Option<Creation<'a>>,
 }
 
 impl<'a> Target<'a> {
@@ -51,7 +54,7 @@ impl<'a> Target<'a> {
                 let parsed = Path::parse(path, rules)?;
                 let target = match rules.is_valkey() {
                     true => Self::in_valkey(root, &parsed, value, rules)?,
-                    false => Self::in_redis(root, &parsed, condition, rules)?,
+                    false => Self::in_redis(root, &parsed, value, condition, rules)?,
                 };
                 rules.check_places(target.places())?;
                 target.check_room(root, path.len(), value, condition, rules)?;
@@ -63,6 +66,15 @@ impl<'a> Target<'a> {
                 whole.values.push(&[]);
                 Ok(whole)
             }
+            _ if rules.creates_beside(0)
+                && let creation @ Some(_) =
+                    Creation::of_document(&Path::parse(path, rules)?, value)? =>
+            {
+                Ok(Self {
+                    creation,
+                    ..Self::default()
+                })
+            }
             _ => Err(CommandError::reply(
                 "ERR new objects must be created at the root",
             )),
@@ -73,10 +85,27 @@ impl<'a> Target<'a> {
     fn in_redis(
         root: Json<'_>,
         path: &Path<'a>,
+        value: &JsonValue,
         condition: Condition,
         rules: &Rules,
     ) -> CommandResult<Self> {
         let values = path.ways(root, rules)?;
+        let replaced = values.len() * usize::from(condition != Condition::IfMissing);
+        if condition != Condition::IfPresent && rules.creates_beside(replaced) {
+            let size = (value.depth(), value.json().bytes());
+            let creation = Creation::find(root, path, size, rules)?;
+            if creation.is_some() || !values.is_empty() || rules.is_copied {
+                return Ok(Self {
+                    values: if replaced > 0 {
+                        values
+                    } else {
+                        Ways::default()
+                    },
+                    creation,
+                    ..Self::default()
+                });
+            }
+        }
         if condition == Condition::IfPresent
             || (condition == Condition::Always && !values.is_empty())
         {
@@ -98,6 +127,7 @@ impl<'a> Target<'a> {
                 values,
                 objects: path.lacking(root, &name, rules)?,
                 name,
+                creation: None,
             }),
         }
     }
@@ -140,6 +170,7 @@ impl<'a> Target<'a> {
             values,
             objects,
             name,
+            creation: None,
         })
     }
 
@@ -172,12 +203,16 @@ impl<'a> Target<'a> {
     }
 
     fn places(&self) -> usize {
-        self.values.len() + self.objects.len()
+        let existing = self.values.len() + self.objects.len();
+        existing.max(self.creation.as_ref().map_or(0, Creation::len))
     }
 
     /// Stores the value. Returns false if there is no place for it.
     pub(super) fn store(self, editor: &mut Editor<'_, '_>, value: Json<'_>) -> bool {
         let has_place = self.places() > 0;
+        if let Some(creation) = &self.creation {
+            creation.create(editor, value);
+        }
         for way in self.values.outermost().iter() {
             editor.set(way, value);
         }
@@ -192,6 +227,7 @@ impl<'a> Target<'a> {
             values: self.values.outermost().named(root, &rules.meter)?,
             objects: self.objects.named(root, &rules.meter)?,
             name: self.name,
+            creation: None,
         })
     }
 }
@@ -305,9 +341,19 @@ pub(super) fn mset(
     let (triples, []) = args.rest().as_chunks::<3>() else {
         return Err(CommandError::arity("json.mset"));
     };
-    let rules = &Rules::of_write(ctx);
-    let checked = check_all(ctx, triples, rules)?;
-    let rules = &rules.unmetered();
+    let mut rules = Rules::of_write(ctx);
+    if triples.len() > 1 {
+        rules = rules.for_several();
+    }
+    let checked = check_all(ctx, triples, &rules)?;
+    // With path creation, a searching path sees the earlier values too. So the checks have not counted its work.
+    let is_sequential = rules.path_creation == PathCreation::Always;
+    let rules = &if is_sequential {
+        rules
+    } else {
+        rules.unmetered()
+    };
+    let mut has_stored_all = true;
     for ([key, path, _], (value, named)) in triples.iter().zip(checked) {
         if let Some(named) = named {
             edit(ctx, key, "json.mset", |editor| {
@@ -316,19 +362,13 @@ pub(super) fn mset(
             continue;
         }
         // As in Redis, a path without a place is skipped. So is a path whose place an earlier value has removed.
-        match set_value(
-            ctx,
-            ("json.mset", rules),
-            (key, path),
-            &value,
-            Condition::Always,
-        ) {
-            Err(CommandError::Reply(_)) if rules.module.is_none() => {}
-            Err(failure) => return Err(failure),
-            Ok(_) => {}
-        }
+        let event = ("json.mset", rules);
+        has_stored_all &= match set_value(ctx, event, (key, path), &value, Condition::Always) {
+            Err(CommandError::Reply(_)) if rules.module.is_none() => false,
+            stored => stored?,
+        };
     }
-    out.ok();
+    write_stored(has_stored_all || !is_sequential, out);
     Ok(())
 }
 
@@ -353,6 +393,11 @@ fn check_all<'a>(
             rules.meter.allow_for(root);
         }
         let value = rules.parse_value(text, None)?;
+        if is_repeated && rules.path_creation == PathCreation::Always {
+            Path::parse(path, rules)?;
+            checked.push((value, None));
+            continue;
+        }
         let target = Target::find(root, path, &value, Condition::Always, rules)?;
         let added_bytes: &mut usize = added_by_key.entry(key).or_default();
         *added_bytes += target.places() * value.json().bytes() + path.len();

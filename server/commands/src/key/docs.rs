@@ -33,6 +33,45 @@ const FLUSH_TYPE: &[Argument] = &[Argument::oneof(
 )
 .optional()];
 
+const NO_EVICT: Argument = Argument::token("no-evict", "NO-EVICT");
+
+pub(super) const BLESS: &Doc = &Doc::new("bless", "8.12.0", "Protects keys from eviction.")
+    .complexity("As its subcommands")
+    .categories(&[]);
+
+pub(super) const BLESS_CLEAR: &Doc =
+    &Doc::new("bless|clear", "8.12.0", "Lets a key be evicted again.")
+        .complexity("O(log N) for N blessed keys")
+        .categories(&["@dangerous"])
+        .arguments(&[KEY, NO_EVICT]);
+
+pub(super) const BLESS_GET: &Doc = &Doc::new("bless|get", "8.12.0", "Lists a key's protections.")
+    .complexity("O(log N) for N blessed keys")
+    .arguments(&[KEY]);
+
+pub(super) const BLESS_SCAN: &Doc = &Doc::new(
+    "bless|scan",
+    "8.12.0",
+    "Iterates over the protected keys in steps.",
+)
+.complexity("O(1) per call, O(N) for a whole walk over N blessed keys")
+.tips(&[
+    "nondeterministic_output",
+    "request_policy:special",
+    "response_policy:special",
+])
+.arguments(&[
+    Argument::integer("cursor"),
+    NO_EVICT,
+    Argument::integer("count").after("COUNT").optional(),
+]);
+
+pub(super) const BLESS_SET: &Doc =
+    &Doc::new("bless|set", "8.12.0", "Protects a key from eviction.")
+        .complexity("O(log N) for N blessed keys")
+        .categories(&["@dangerous"])
+        .arguments(&[KEY, NO_EVICT]);
+
 pub(super) const COPY: &Doc = &Doc::new(
     "copy",
     "6.2.0",

@@ -1,5 +1,6 @@
 //! Keys of any type, and whole databases. The table is here, the handlers in the modules below.
 
+pub(crate) mod bless;
 mod database;
 mod debug;
 mod docs;
@@ -183,6 +184,7 @@ pub static COMMANDS: &[DataCommand] = &[
     .flags(Flags::ASKING)
     .since(ADMIN_COMMANDS)
     .unix_time(&UnixTime::Restore),
+    DataCommand::container(docs::BLESS, KEY, BLESS).since(REDIS_8_12),
     DataCommand::container(docs::OBJECT, KEY, OBJECT),
     DataCommand::container(docs::MEMORY, SERVER, MEMORY),
 ];
@@ -194,6 +196,30 @@ const fn expire_row(doc: &'static Doc, handler: WriteFn) -> DataCommand {
         .selecting(needs::key_itself)
         .fast()
 }
+
+const BLESSED: &[KeySpec] = &[MODIFY.at(2)];
+
+static BLESS: &[DataCommand] = &[
+    DataCommand::write(docs::BLESS_CLEAR, 4, KEY, BLESSED, bless::change::<false>)
+        .effects(rules::same)
+        .selecting(needs::key_of_subcommand)
+        .fast()
+        .since(REDIS_8_12),
+    DataCommand::read(docs::BLESS_GET, 3, KEY, SECOND, bless::get)
+        .selecting(needs::key_of_subcommand)
+        .fast()
+        .since(REDIS_8_12),
+    DataCommand::read(docs::BLESS_SCAN, -4, KEY, &[], bless::scan)
+        .spread(Spread::Everywhere(Cover::Scan))
+        .cost(Cost::Of(cost::blessed_scan))
+        .since(REDIS_8_12),
+    DataCommand::write(docs::BLESS_SET, 4, KEY, BLESSED, bless::change::<true>)
+        .effects(rules::same)
+        .selecting(needs::key_of_subcommand)
+        .deny_oom()
+        .fast()
+        .since(REDIS_8_12),
+];
 
 static OBJECT: &[DataCommand] = &[
     DataCommand::read(docs::OBJECT_ENCODING, 3, KEY, SECOND, introspect::encoding)

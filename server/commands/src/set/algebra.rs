@@ -124,8 +124,8 @@ pub(super) fn store(
         members.inherit_expiries(operation, &view, &objects);
     }
     budget::reserve(ctx.txn, members.needed_bytes())?;
-    let existed = ctx.txn.remove(destination)?;
     let count = members.spans.len();
+    let existed = ctx.txn.remove_value(destination, count > 0)?;
     if count > 0 {
         ctx.txn.edit_set(destination, |set, edit| {
             for member in members.iter() {

@@ -138,7 +138,7 @@ fn sort(
     let results = results(elements, &options, &mut source)?;
     let bytes = results.iter().map(<[u8]>::len).sum();
     budget::reserve(ctx.txn, budget::to_build(Group::List, results.len(), bytes))?;
-    let existed = ctx.txn.remove(destination)?;
+    let existed = ctx.txn.remove_value(destination, results.len() > 0)?;
     if results.len() > 0 {
         ctx.txn.edit_list(destination, |list, edit| {
             for result in results.iter() {

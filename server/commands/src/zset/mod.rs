@@ -286,7 +286,7 @@ pub(super) fn store(
         ctx.txn,
         budget::to_build(Group::SortedSet, 2 * members.len(), bytes),
     )?;
-    let existed = ctx.txn.remove(key)?;
+    let existed = ctx.txn.remove_value(key, !members.is_empty())?;
     if !members.is_empty() {
         ctx.txn.edit_zset(key, |set, edit| {
             set.expect(members.len(), edit);

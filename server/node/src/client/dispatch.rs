@@ -128,7 +128,9 @@ pub(crate) fn gate<'r, 'p>(
                 let name = command.spec.name.split('|').next();
                 args[0] = name.unwrap_or_default().as_bytes();
                 if scans_one_node(shared, command) {
-                    args[1] = shared.regions.cursor_for(args[1], session.client.connected);
+                    args[first] = shared
+                        .regions
+                        .cursor_for(args[first], session.client.connected);
                 }
             }
             Dispatch::Data(Passed {

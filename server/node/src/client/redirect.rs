@@ -98,7 +98,10 @@ fn other_master(shared: &Shared, slot: Slot) -> Option<StoreId> {
         Some(leader) if !regions.is_moving(slot) => Some(leader),
         // A removed node never learns of a new leader. Any member knows more.
         _ if regions.was_removed() => {
-            let mut others = members::voters(&Target::Replica(Arc::clone(regions.root())));
+            let mut others = members::voters(
+                &regions.root().members(),
+                &Target::Replica(Arc::clone(regions.root())),
+            );
             others.retain(|store| *store != shared.store.id);
             Some(others[(shared.store.random() as usize).checked_rem(others.len())?])
         }

@@ -52,7 +52,7 @@ impl RegionCopies {
                 let replicas = placement.replicas.iter();
                 let joining = replicas.filter(|it| it.state() == placed_replica::State::Joining);
                 (
-                    placement.taken().collect(),
+                    status.members.voters_of(placement).collect(),
                     placement.taken().collect(),
                     joining.map(|it| StoreId(it.store)).collect(),
                     reports.leader_of(id).map(|(store, _)| store),

@@ -210,6 +210,7 @@ fn state(shared: &Shared) -> Report {
     let stream = root.backlog().facts();
     Report {
         zone: shared.store.config.load().zone.clone(),
+        site: shared.store.config.load().site.clone(),
         free_disk_bytes: shared.store.reserve.headroom_bytes(),
         is_ready_to_depart: shared.regions.is_ready_to_depart(),
         store_id: shared.store.id.get(),

@@ -200,7 +200,8 @@ impl Broadcast<'_> {
         let args = first_command(&self.batch.request.commands);
         let (mut keys, mut is_first) = (Vec::new(), true);
         // A wrong cursor has no position. It gets its error below.
-        let cursor = scan::cursor(args[1]).unwrap_or(u64::MAX);
+        let at = scan::cursor_position(&args);
+        let cursor = scan::cursor(args[at]).unwrap_or(u64::MAX);
         let (position, share) = self.regions.resume_scan(cursor).await?;
         if let Some(share) = &share {
             self.left.clone_from(&share.slots);
@@ -211,7 +212,7 @@ impl Broadcast<'_> {
             let (slots, text) = (Slots::of(&[stretch]), cursor.to_string());
             let batch = self
                 .batch
-                .only(&[&[args[0], text.as_bytes()], &args[2..]].concat());
+                .only(&[&args[..at], &[text.as_bytes()], &args[at + 1..]].concat());
             let Some(reply) = self.ask(part(&batch, region, &slots)).await? else {
                 self.regions.wait_for_slots(&mut self.retry).await?;
                 continue;

@@ -56,10 +56,9 @@ pub(super) fn for_cluster(store: &Store, request: Request) -> (Request, Option<M
 /// Turns a marked request into a typed call, whose reply converts the answer back. Other requests stay as they are.
 #[inline]
 pub fn accept(request: Request, reply: ForwardReply) -> (Request, ForwardReply) {
-    let Some(topic) = topic_of(&request) else {
+    let Some((mark, topic)) = topic_of(&request).and_then(|it| Some((Mark::of(&it)?, it))) else {
         return (request, reply);
     };
-    let mark = Mark::of(&topic);
     let about = Some(About::NodeQuery(NodeQuery { topic: Some(topic) }));
     let typed = Request {
         is_call: true,
@@ -86,7 +85,7 @@ pub(crate) fn any_topic_of(request: &Request) -> Option<Topic> {
 
 fn marked(typed: &Request) -> Option<(Request, Mark)> {
     let topic = any_topic_of(typed)?;
-    let (mark, mut old) = (Mark::of(&topic), Request::default());
+    let (mark, mut old) = (Mark::of(&topic)?, Request::default());
     old.region = typed.region;
     match topic {
         Topic::Users(message) => old.users = Some(Box::new(message)),
@@ -116,6 +115,7 @@ fn marked(typed: &Request) -> Option<(Request, Mark)> {
             (old.about_scripts, old.commands) = (true, framed(&query.args));
         }
         Topic::GiveUp(origin) => (old.gives_up, old.origin) = (true, Some(Box::new(origin))),
+        Topic::Standby(_) => return None,
     }
     Some((old, mark))
 }
@@ -165,8 +165,8 @@ fn topic_of(old: &Request) -> Option<Topic> {
 }
 
 impl Mark {
-    fn of(topic: &Topic) -> Self {
-        match topic {
+    fn of(topic: &Topic) -> Option<Self> {
+        Some(match topic {
             Topic::Users(_) => Self::Users,
             Topic::Settings(_) | Topic::Report(_) => Self::Message,
             Topic::PubSub(_) | Topic::Clients(_) => Self::Numbers,
@@ -175,7 +175,8 @@ impl Mark {
             Topic::Uses(_) => Self::Flag,
             Topic::RunningScript(_) => Self::Reply,
             Topic::GiveUp(_) => Self::Nothing,
-        }
+            Topic::Standby(_) => return None,
+        })
     }
 
     fn old_answer(self, typed: Bytes) -> Option<RaftCmdResponse> {

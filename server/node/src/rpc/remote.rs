@@ -11,6 +11,7 @@ use storage::proto::remote::question::About;
 use storage::proto::remote::remote_snapshot_query::Of;
 use storage::proto::remote::{self as pb, Question};
 use storage::proto::shard::Empty;
+use storage::proto::standby;
 use storage::proto::stats::Report;
 use storage::proto::store::SnapshotHeader;
 
@@ -77,6 +78,7 @@ questions!(NodeCall from Topic in |topic| About::NodeQuery(pb::NodeQuery { topic
     Uses => report_uses(Bytes) -> bool,
     RunningScript => ask_about_script(pb::ScriptQuery) -> Bytes,
     GiveUp => give_up(Origin) -> (),
+    Standby => ask_standby(standby::Query) -> standby::Report,
 });
 
 questions!(BackupCall from Of in |of| About::RemoteSnapshotQuery(pb::RemoteSnapshotQuery { of: Some(of) }), {

@@ -93,7 +93,8 @@ pub fn count(shared: &Shared) -> Option<u64> {
 
     let mut seen = good.seen.lock();
     let status = shared.regions.root().status();
-    let live_members = live_members(shared);
+    let mut live_members = live_members(shared);
+    live_members.retain(|store| !status.members.is_standby(*store));
     seen.extend(live_members.iter().map(|store| (*store, Instant::now())));
     seen.retain(|store, at| {
         let has_ended = || at.elapsed() < ENDED_WITHIN && !is_linked(shared, *store);

@@ -6,11 +6,12 @@
 //! goes by its own links.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::config::Settings;
 use base::config::announce::EndpointType;
-use raftstore::Status;
+use raftstore::{Members, Status};
 use sha2::{Digest, Sha256};
 use storage::ids::StoreId;
 
@@ -88,6 +89,10 @@ impl Topology {
             .members
             .list
             .iter()
+            // No client is sent to the standby site.
+            .filter(|it| {
+                it.voter || it.store == shared.store.id || !status.members.is_standby(it.store)
+            })
             .map(|member| {
                 let is_own = member.store == shared.store.id;
                 let own = is_own.then(|| as_configured(member, &settings));
@@ -157,7 +162,7 @@ impl Topology {
 }
 
 /// The nodes that are lost, and have no link to this one. Either sign alone may be out of date.
-pub struct AbsentNodes(BTreeSet<StoreId>);
+pub struct AbsentNodes(BTreeSet<StoreId>, Arc<Members>);
 
 impl AbsentNodes {
     /// Returns the absent nodes as this node knows them now.
@@ -166,7 +171,10 @@ impl AbsentNodes {
         let stores = status.members.list.iter().map(|member| member.store);
         let is_absent =
             |store: &StoreId| is_lost(shared, &status, *store) && !shared.store.reaches(*store);
-        Self(stores.filter(is_absent).collect())
+        Self(
+            stores.filter(is_absent).collect(),
+            Arc::clone(&status.members),
+        )
     }
 
     /// Whether a node is absent.
@@ -176,21 +184,21 @@ impl AbsentNodes {
 
     /// Whether the absent nodes leave a Region without a majority, so that no election is worth waiting for.
     pub fn stop(&self, region: &Target) -> bool {
-        let voters = voters(region);
+        let voters = voters(&self.1, region);
         let absent = voters.iter().filter(|store| self.has(**store)).count();
         absent > 0 && 2 * absent >= voters.len()
     }
 }
 
-/// The nodes that vote in a Region.
-pub fn voters(region: &Target) -> Vec<StoreId> {
+/// The nodes that vote in a Region. `root` has the members of the Root.
+pub fn voters(root: &Members, region: &Target) -> Vec<StoreId> {
     match region {
         Target::Replica(region) => {
             let members = region.status().members;
             let voters = members.list.iter().filter(|member| member.voter);
             voters.map(|member| member.store).collect()
         }
-        Target::Remote(remote) => remote.placement().taken().collect(),
+        Target::Remote(remote) => root.voters_of(&remote.placement()).collect(),
     }
 }
 

@@ -36,6 +36,7 @@ pub mod request_memory;
 pub mod resets;
 pub mod saves;
 pub mod settings;
+pub mod standby;
 pub mod users;
 
 use std::sync::Arc;
@@ -88,6 +89,8 @@ pub struct Shared {
     pub backups: backups::Backups,
     /// The checkpoints that other nodes read for a backup.
     pub remote_snapshots: remote_snapshots::RemoteSnapshots,
+    /// How the standby site is doing.
+    pub standby: standby::Standby,
     /// How REPLICAOF is doing.
     pub link: link::PrimaryLink,
     /// RDB files that are loaded.
@@ -102,6 +105,7 @@ impl Shared {
         store: Arc<Store>,
         regions: Regions,
         registry: registry::Registry,
+        standby: standby::Standby,
         commit: &'static str,
     ) -> Self {
         Self {
@@ -111,6 +115,7 @@ impl Shared {
             store,
             regions,
             registry,
+            standby,
             commit,
             late: Default::default(),
             write_hold: Default::default(),

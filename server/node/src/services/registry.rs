@@ -351,7 +351,7 @@ mod tests {
         );
         registry.rename("FLUSHALL", "").expect("hidden");
         registry.rename("Echo", "shout-7f3a").expect("renamed");
-        registry.rename("BLESS", "").expect("nothing to do");
+        registry.rename("BITCONVERT", "").expect("nothing to do");
         for typo in ["FLUSHAL", "config|set", "@admin"] {
             assert_eq!(
                 registry.rename(typo, ""),

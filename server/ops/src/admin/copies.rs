@@ -70,13 +70,16 @@ impl WrittenPositions {
     /// How many voters besides the leader have these writes in their logs.
     pub(super) fn holding(&self, shared: &Shared, reports: &[Report]) -> u64 {
         self.least(shared, |target, index| {
-            let confirming = followers(target, reports).filter(|it| it.commit_index >= index.get());
+            let confirming =
+                followers(shared, target, reports).filter(|it| it.commit_index >= index.get());
             let known = match target {
                 Target::Replica(region) => {
                     let status = region.status();
                     Replicas::of(&status).holding(index, &status)
                 }
-                Target::Remote(remote) => remote.placement().taken().count() as u64 / 2,
+                Target::Remote(_) => {
+                    members::voters(&shared.regions.root().members(), target).len() as u64 / 2
+                }
             };
             known.max(confirming.count() as u64)
         })
@@ -96,7 +99,7 @@ impl WrittenPositions {
             })
         });
         let others = self.least(shared, |target, index| {
-            let confirming = followers(target, reports).filter(|it| has_synced(it, index));
+            let confirming = followers(shared, target, reports).filter(|it| has_synced(it, index));
             let status = target.replica().map(|region| region.status());
             let known = status.map_or(0, |status| Replicas::of(&status).synced(index, &status));
             known.max(confirming.count() as u64)
@@ -146,8 +149,12 @@ fn replicas<'r>(
 }
 
 /// The reports of a Region's voters besides its leader.
-fn followers<'r>(target: &Target, reports: &'r [Report]) -> impl Iterator<Item = &'r RegionReport> {
-    let voters = members::voters(target);
+fn followers<'r>(
+    shared: &Shared,
+    target: &Target,
+    reports: &'r [Report],
+) -> impl Iterator<Item = &'r RegionReport> {
+    let voters = members::voters(&shared.regions.root().members(), target);
     let leader = target.leader();
     let follows = move |store| leader.is_some_and(|it| it != store) && voters.contains(&store);
     replicas(target, reports).filter_map(move |(store, it)| follows(store).then_some(it))

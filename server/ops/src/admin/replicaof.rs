@@ -24,6 +24,7 @@ use tokio::time::{sleep, timeout};
 use super::answer::{self, encode};
 use super::row;
 use crate::sharding::balancer;
+use crate::standby;
 use crate::transfer::replicaof::cluster::{self, ClusterSurvey, NoCluster};
 use crate::transfer::replicaof::entries;
 use crate::transfer::replicaof::switch::{self, SwitchOptions};
@@ -219,6 +220,13 @@ fn parse_address(host: &[u8], port: &[u8]) -> CommandResult<Address> {
 /// RAFT.SWITCH [BACK host port] [TIMEOUT milliseconds] [WRITERS-STOPPED] [SKIP-INDEXES] [SKIP-USERS]
 async fn raft_switch(call: AdminCall) -> CommandResult<BytesMut> {
     let (shared, options) = (&call.shared, parse_switch_options(&call)?);
+    let root = shared.regions.root();
+    if options.back_to.is_none() && !root.has_primary() && root.members().has_standby() {
+        standby::switch::run(shared)
+            .await
+            .map_err(CommandError::reply)?;
+        return answer::ok(&call);
+    }
     if options.back_to.is_some() {
         shared.regions.require(GUARDED_LINK).await?;
     }

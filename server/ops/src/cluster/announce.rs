@@ -98,7 +98,10 @@ pub(crate) fn membership_request(action: MemberAction, address: StoreAddress) ->
         replica_id: 0,
     };
     Request {
-        membership: Some(Box::new(MembershipChange { steps: vec![step] })),
+        membership: Some(Box::new(MembershipChange {
+            steps: vec![step],
+            ..MembershipChange::default()
+        })),
         ..Request::default()
     }
 }

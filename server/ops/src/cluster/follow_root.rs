@@ -24,6 +24,7 @@ use storage::proto::command::{MemberAction, Request};
 use storage::proto::shard::placed_replica::State;
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Empty, Leaving, Placement};
+use storage::proto::store::Sites;
 use storage::shard::Shard;
 
 /// Time between two checks while members change.
@@ -40,7 +41,9 @@ const DEPARTURE_LIMIT: Duration = Duration::from_secs(5);
 pub enum MembershipAction {
     /// Add this node as a learner, with its replica id.
     Add(StoreId, u64),
-    /// Report that the Peer with this replica id votes.
+    /// Take over which members belong to the standby site.
+    FollowSites,
+    /// Report that the Peer with this replica id has caught up.
     ReplicaAdded(u64),
     /// Report that the Peer with this replica id is not a member.
     ReplicaRemoved(u64),
@@ -87,7 +90,7 @@ fn next_by_placement(status: &Status, placement: &Placement) -> Option<Membershi
         match (replica.state(), status.members.get(StoreId(replica.store))) {
             (State::Leaving, _) => Some(MembershipAction::ReplicaRemoved(replica.id)),
             (_, None) => Some(MembershipAction::Add(StoreId(replica.store), replica.id)),
-            (State::Joining, Some(member)) if member.voter => {
+            (State::Joining, Some(member)) if member.has_joined() => {
                 Some(MembershipAction::ReplicaAdded(replica.id))
             }
             _ => None,
@@ -139,11 +142,21 @@ pub fn next_step(
         return None;
     }
     let leaving = shard.map().leaving.first().copied().map(StoreId);
+    let root = members_of(FIRST_REGION)?;
+    let has_other_site =
+        |it: &Member| status.members.is_standby(it.store) != root.is_standby(it.store);
+    let mut known = status
+        .members
+        .list
+        .iter()
+        .filter(|it| root.get(it.store).is_some());
+    if status.region != FIRST_REGION && known.any(has_other_site) {
+        return Some(MembershipAction::FollowSites);
+    }
     if let Some(placement) = shard.map().placement(status.region) {
         return next_by_placement(status, placement);
     }
     if status.region != FIRST_REGION {
-        let root = members_of(FIRST_REGION)?;
         return next_in_region(status, &root, leaving).filter(|_| shard.map().has(status.region));
     }
     let leaving = leaving?;
@@ -192,7 +205,8 @@ async fn lead(shared: &Shared, region: Arc<Region>) -> ! {
                 region.id()
             );
         }
-        if is_changing || step.is_some() {
+        // The sites change with the Root's members, not with its map.
+        if is_changing || step.is_some() || regions.root().members().is_switching() {
             tokio::time::sleep(BUSY_INTERVAL).await;
         } else {
             tokio::select! {
@@ -229,6 +243,7 @@ async fn take(
     let (action, store, replica_id) = match step {
         MembershipAction::Add(store, replica_id) => (MemberAction::AddLearner, store, replica_id),
         MembershipAction::Remove(store) => (MemberAction::Remove, store, 0),
+        MembershipAction::FollowSites => (MemberAction::SetSites, shared.store.id, 0),
         MembershipAction::ReplicaAdded(replica_id) => {
             return report(regions, region, status, Action::ReplicaAdded(replica_id)).await;
         }
@@ -257,8 +272,30 @@ async fn take(
                 .map(drop)?);
         }
     };
-    let request = status.change_request(action, store, replica_id);
+    let request = change_request(
+        status,
+        &regions.root().members(),
+        (action, store, replica_id),
+    );
     Ok(region.propose(request).await.map(drop)?)
+}
+
+/// The request that changes one member of the Region with this `status`. It also gives the Region the sites of the `root`.
+pub fn change_request(
+    status: &Status,
+    root: &Members,
+    (action, store, replica_id): (MemberAction, StoreId, u64),
+) -> Request {
+    let mut request = status.change_request(action, store, replica_id);
+    if status.region != FIRST_REGION && (root.has_standby() || status.members.has_standby()) {
+        let belongs = |it: &StoreId| *it == store || status.members.get(*it).is_some();
+        let standby = root.at_site(true).map(|it| it.store).filter(belongs);
+        request.membership.get_or_insert_default().sites = Some(Sites {
+            standby_stores: standby.map(StoreId::get).collect(),
+            ..Sites::default()
+        });
+    }
+    request
 }
 
 /// Waits until the node is ready to leave, or does not answer.

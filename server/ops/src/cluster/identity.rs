@@ -239,24 +239,38 @@ fn joined(settings: &Settings, tls: &Tls, engines: &Engines) -> anyhow::Result<I
     })
 }
 
-/// Makes this node, the survivor of a lost majority, a single-node cluster.
-pub(crate) fn recover(settings: &Settings, engines: &Engines) -> anyhow::Result<()> {
-    let options = PeerStorageOptions {
-        // After `accept-data-loss`, the log may end before the checkpoint. The recovery syncs its own writes.
+/// The options for changing a log before the node starts.
+pub(super) fn offline_options(settings: &Settings) -> PeerStorageOptions {
+    PeerStorageOptions {
+        // After `accept-data-loss`, the log may end before the checkpoint. The caller syncs its own writes.
         durability: Durability::Buffered,
         log_cache_bytes: 0,
         snapshot_dir: snapshot_dir(&settings.dir),
         boot: boot::present(),
         record_format: RECORD_FORMAT,
-    };
+    }
+}
+
+/// Opens the engines of a Region besides the `root`, before the node starts.
+pub(super) fn offline_engines(
+    settings: &Settings,
+    root: &Engines,
+    id: RegionId,
+) -> anyhow::Result<Engines> {
+    let kv = LsmEngine::open(&directory::of_data(settings, id), LsmOptions::kv())?;
+    Ok(Engines {
+        kv: Arc::new(kv),
+        raft: Arc::clone(&root.raft),
+    })
+}
+
+/// Makes this node, the survivor of a lost majority, a single-node cluster.
+pub(crate) fn recover(settings: &Settings, engines: &Engines) -> anyhow::Result<()> {
+    let options = offline_options(settings);
     let ident = PeerStorage::any_ident(engines)?.context("the data directory is empty")?;
     for (id, record) in life::read(engines.raft.as_ref())? {
         if record.life == Life::Made {
-            let kv = LsmEngine::open(&directory::of_data(settings, id), LsmOptions::kv())?;
-            let engines = Engines {
-                kv: Arc::new(kv),
-                raft: Arc::clone(&engines.raft),
-            };
+            let engines = offline_engines(settings, engines, id)?;
             peer_storage::recover::recover_non_root(
                 &engines,
                 id,
@@ -339,8 +353,7 @@ fn first_region(settings: &Settings, hash_seed: &[u8; 16]) -> Region {
         peers: stores.into_iter().map(root_peer).collect(),
         hash_seed: hash_seed.to_vec().into(),
         stores: settings.cluster_peers.iter().map(Into::into).collect(),
-        next_store_id: 0,
-        observers: Vec::new(),
+        ..Region::default()
     }
 }
 

@@ -254,7 +254,11 @@ fn add(
     with_each_secret(settings, |secret| {
         let proof = joining::prove(secret, own);
         let proof = proof.map_err(|error| JoinError::ForGood(error.into()))?;
-        call(member, &["RAFT.NODE", "ADD", &id, own, "PROOF", &proof])
+        let mut args = vec!["RAFT.NODE", "ADD", &id, own, "PROOF", &proof];
+        if !settings.site.is_empty() {
+            args.extend(["SITE", &settings.site]);
+        }
+        call(member, &args)
     })
 }
 

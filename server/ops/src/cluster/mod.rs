@@ -8,6 +8,7 @@ pub mod former_addresses;
 pub mod identity;
 pub(crate) mod join;
 pub mod next_start;
+mod promotion;
 pub mod record;
 pub mod rejoin;
 pub mod repair;

@@ -10,16 +10,18 @@ use base::config::Settings;
 use base::process::folders;
 use prost::Message;
 use storage::engine::Engines;
+use storage::proto::standby::Promotion;
 use storage::proto::store::{StoreAddress, StoreIdent};
 
-use super::identity;
 use super::join::Joined;
+use super::{identity, promotion};
 
 const FILE: &str = "next-start";
 const RECOVER: &[u8] = b"recover";
 const JOIN: &[u8] = b"join ";
 const REFUSE: &[u8] = b"refuse ";
 const FOUND: &[u8] = b"found";
+const PROMOTE: &[u8] = b"promote ";
 const ANEW: &[u8] = b"anew";
 
 /// The directories of a node's data.
@@ -29,6 +31,8 @@ pub(super) const DATA: [&str; 4] = ["kv", "raft", "snapshots", folders::REGIONS]
 pub enum NextStart {
     /// Become a cluster of its own: see [`storage::peer_storage::recover`].
     Recover,
+    /// Become a member of the promoted standby site: see [`super::promotion`].
+    Promote(Promotion),
     /// Become an empty member of a cluster that has already given this node an id.
     Join(Joined),
     /// Belong to the cluster that the configuration names, having never taken part in another: see
@@ -44,6 +48,7 @@ pub enum NextStart {
 pub fn note(dir: &Path, what: &NextStart) -> io::Result<()> {
     let bytes = match what {
         NextStart::Recover => RECOVER.to_vec(),
+        NextStart::Promote(promotion) => [PROMOTE, &promotion.encode_to_vec()].concat(),
         NextStart::Found => FOUND.to_vec(),
         NextStart::Anew => ANEW.to_vec(),
         NextStart::Refuse(reason) => [REFUSE, reason.as_bytes()].concat(),
@@ -94,6 +99,9 @@ fn parse(bytes: &[u8]) -> Option<NextStart> {
             String::from_utf8_lossy(reason).into_owned(),
         ));
     }
+    if let Some(promotion) = bytes.strip_prefix(PROMOTE) {
+        return Promotion::decode(promotion).ok().map(NextStart::Promote);
+    }
     let mut rest = bytes.strip_prefix(JOIN)?;
     let ident = StoreIdent::decode_length_delimited(&mut rest).ok()?;
     let mut members = Vec::new();
@@ -131,6 +139,7 @@ pub fn run(settings: &Settings, engines: &Engines) -> anyhow::Result<()> {
         // With `Refuse`, `clear` has already ended this start.
         None | Some(NextStart::Refuse(_)) => return Ok(()),
         Some(NextStart::Recover) => identity::recover(settings, engines)?,
+        Some(NextStart::Promote(it)) => promotion::run(settings, engines, &it)?,
         Some(NextStart::Found) => identity::bootstrap_again(settings, engines)?,
         Some(NextStart::Anew) => {}
         Some(NextStart::Join(joined)) => {

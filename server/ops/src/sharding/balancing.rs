@@ -242,7 +242,7 @@ pub fn describe(move_replica: MoveReplica) -> String {
     format!("{what}, {why}")
 }
 
-/// A new Region, on those of the Root's `members` that have joined and pass `is_initial_member`.
+/// A new Region, on those of the Root's `members` at the primary site that have joined and pass `is_initial_member`.
 pub fn new_region(
     members: &Members,
     hash_seed: Bytes,
@@ -250,8 +250,7 @@ pub fn new_region(
 ) -> store::Region {
     let voters = || {
         members
-            .list
-            .iter()
+            .at_site(false)
             .filter(|it| it.has_joined() && is_initial_member(it.store))
     };
     let address = |member: &Member| StoreAddress {

@@ -27,7 +27,8 @@ pub(super) struct NodeWatcher {
 impl NodeWatcher {
     /// The current state of the nodes.
     pub(super) async fn check(&mut self, shared: &Shared) -> NodeInfos {
-        let mut joined = shared.regions.root().status().peers;
+        let status = shared.regions.root().status();
+        let mut joined = status.peers;
         joined.retain(|peer| peer.voter || peer.observer);
         let is_new = joined
             .iter()
@@ -65,6 +66,7 @@ impl NodeWatcher {
                 NodeInfo {
                     zone: zone.unwrap_or_default(),
                     health,
+                    is_standby: status.members.is_standby(peer.store),
                 },
             );
         }

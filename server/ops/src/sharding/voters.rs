@@ -58,13 +58,13 @@ pub fn next_change(
 ) -> Option<(MemberAction, StoreId)> {
     let most = most.max(root.map().replicas as usize);
     let are_all_wanted = status.voters == status.nodes && status.voters <= most;
-    if are_all_wanted || !root.slots().is_empty() {
+    if are_all_wanted || status.members.is_switching() || !root.slots().is_empty() {
         return None;
     }
     let candidates = status.peers.iter().filter_map(|peer| {
         Some(Candidate {
             peer,
-            node: nodes.get(&peer.store)?,
+            node: nodes.get(&peer.store).filter(|it| !it.is_standby)?,
             leads: status.leader == Some(peer.store),
             is_leaving: root.map().leaving.contains(&peer.store.get()),
         })
@@ -110,7 +110,14 @@ mod tests {
                     ..PeerProgress::default()
                 };
                 let (zone, health) = (zone.to_string().replace('-', ""), NodeHealth::Up);
-                (peer, NodeInfo { zone, health })
+                (
+                    peer,
+                    NodeInfo {
+                        zone,
+                        health,
+                        is_standby: false,
+                    },
+                )
             };
             Self {
                 stores: (1..).zip(zones.chars()).map(store).collect(),

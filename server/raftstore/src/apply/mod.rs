@@ -10,6 +10,8 @@ mod loader;
 pub(crate) mod memory_budget;
 pub(crate) mod read_ahead;
 mod task;
+#[cfg(test)]
+mod tests;
 pub(crate) mod timeline;
 mod warm_up;
 
@@ -18,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use keyspace::dataset::{CheckpointDone, Dataset, Garbage, Resource};
+use keyspace::dataset::{Checkpoint, CheckpointDone, Dataset, Garbage, Resource};
 use os::{allocator, beat};
 use parking_lot::RwLock;
 use state_machine::{FULL_BYTES, Machine};
@@ -97,6 +99,8 @@ pub struct ApplyWorker<H: WorkerHost> {
     options: StoreOptions,
     /// Whether a checkpoint is under way.
     checkpointing: bool,
+    /// That checkpoint, while it waits for [`StoreOptions::checkpoint_hold`].
+    held: Option<Checkpoint>,
     /// Whether obsolete records are being deleted.
     cleaning: bool,
     /// Whether a snapshot is replacing the kv engine's records. Nothing may be written there meanwhile: the older records from this memory
@@ -187,6 +191,7 @@ impl<H: WorkerHost> ApplyWorker<H> {
             host,
             options,
             checkpointing: false,
+            held: None,
             cleaning: false,
             replacing: false,
             last_checkpoint: now,
@@ -249,6 +254,7 @@ impl<H: WorkerHost> ApplyWorker<H> {
         let fills = !self.replacing && self.machine.step_records(self.options.checkpoint_bytes);
         self.owe();
         self.maybe_checkpoint();
+        self.write_held();
         self.publish_is_behind();
         self.reclaim_now_and_then();
         // An idle worker does upkeep continuously, a slice at a time. A busy worker does a slice at intervals.
@@ -266,7 +272,10 @@ impl<H: WorkerHost> ApplyWorker<H> {
             AfterTurn::Sleep(Duration::ZERO)
         } else if self.warm_up.is_running() {
             AfterTurn::Sleep(UPKEEP_INTERVAL)
-        } else if self.since(self.last_work.0) < SLOW_POLL_AFTER || self.machine.may_be_cold() {
+        } else if self.since(self.last_work.0) < SLOW_POLL_AFTER
+            || self.machine.may_be_cold()
+            || self.held.is_some()
+        {
             AfterTurn::Sleep(IDLE)
         } else {
             AfterTurn::Rest
@@ -612,9 +621,24 @@ impl<H: WorkerHost> ApplyWorker<H> {
         match frozen {
             Some(checkpoint) => {
                 self.checkpointing = true;
-                self.host.hand_over(CheckpointJob::Checkpoint(checkpoint));
+                self.held = Some(checkpoint);
+                self.write_held();
             }
             None => self.answer_checkpoint(),
+        }
+    }
+
+    /// Has the frozen checkpoint written, unless it is held. A snapshot passes the hold anyway, and waits for that checkpoint.
+    fn write_held(&mut self) {
+        let passes = |checkpoint: &mut Checkpoint| {
+            let (region, hold) = (self.machine.shard().region(), &self.options.checkpoint_hold);
+            if self.waiting.install.is_some() {
+                hold.excuse(region, checkpoint.index());
+            }
+            hold.passes(region, checkpoint.index())
+        };
+        if let Some(checkpoint) = self.held.take_if(passes) {
+            self.host.hand_over(CheckpointJob::Checkpoint(checkpoint));
         }
     }
 
@@ -700,184 +724,5 @@ impl<H: WorkerHost> ApplyWorker<H> {
         self.replacing = false;
         self.next_checkpoint();
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::BytesMut;
-    use crossbeam_channel::{Receiver, bounded, unbounded};
-    use keyspace::dataset::{DatasetOptions, Expiry};
-    use prost::Message as _;
-    use storage::engine::memory::MemoryEngine;
-    use storage::engine::reserve::Reserve;
-    use storage::ids::{FIRST_REGION, Term};
-    use storage::proto::command::{RaftCmdRequest, Request};
-
-    use super::*;
-    use state_machine::framing;
-
-    /// Returns a worker with unsaved changes, and the receiver of its checkpoint jobs.
-    fn worker(
-        store: &Arc<ApplyBudget>,
-    ) -> (ApplyWorker<host::ThreadHost>, Receiver<CheckpointJob>) {
-        worker_on(MemoryEngine::new(), store)
-    }
-
-    fn worker_on(
-        engine: Arc<MemoryEngine>,
-        store: &Arc<ApplyBudget>,
-    ) -> (ApplyWorker<host::ThreadHost>, Receiver<CheckpointJob>) {
-        let open: OpenDataset = Arc::new(move |_| {
-            Dataset::open(FIRST_REGION, engine.clone(), DatasetOptions::default())
-        });
-        let machine = Machine::new(Arc::new(RwLock::new(
-            open(None).expect("an empty data set"),
-        )));
-        let mut commands = BytesMut::new();
-        framing::push(&mut commands, &[b"SET", b"key", b"value"]);
-        let request = Request {
-            protocol: 2,
-            commands: commands.freeze(),
-            ..Request::default()
-        };
-        let entry = RaftCmdRequest {
-            requests: vec![request],
-            ..RaftCmdRequest::default()
-        };
-        let data = entry.encode_to_vec().into();
-        let index = machine.dataset().read().checkpoint_index().next();
-        let applied = machine.apply(&mut machine.change(), index, Term(1), &data, false);
-        applied.expect("it is executed");
-        let (checkpoints, jobs) = unbounded();
-        let dir = tempfile::tempdir().expect("a directory");
-        let reserve = Reserve::open(dir.path()).expect("there is some space");
-        let link = WorkerLink::new(drop);
-        let options = StoreOptions {
-            reserve: Arc::new(reserve),
-            checkpoint_bytes: 1,
-            checkpoint_interval: Duration::ZERO,
-            log_pin: None,
-            active_expire: Arc::default(),
-        };
-        let (kv, region) = (MemoryEngine::new(), FIRST_REGION);
-        let host = host::ThreadHost {
-            region,
-            checkpoints,
-        };
-        let worker = ApplyWorker::new(host, machine, open, link, options, store, kv);
-        (worker, jobs)
-    }
-
-    /// Returns a worker that has just started, with this many keys on disk only.
-    fn restarted_worker(keys: u64) -> ApplyWorker<host::ThreadHost> {
-        let engine = MemoryEngine::new();
-        let opened = Dataset::open(FIRST_REGION, engine.clone(), DatasetOptions::default());
-        let mut dataset = opened.expect("an empty data set");
-        let mut txn = dataset.begin(LogIndex(1), Term(1), 0, 0);
-        for key in 0..keys {
-            let set = txn.set_string(&key.to_be_bytes(), b"value", Expiry::Clear);
-            set.expect("the engine works");
-        }
-        drop(txn);
-        let checkpoint = dataset.freeze().expect("keys have changed");
-        checkpoint.run(&*engine).expect("it is written");
-        worker_on(engine, &Arc::default()).0
-    }
-
-    fn keys_to_load(worker: &ApplyWorker<host::ThreadHost>) -> u64 {
-        worker.machine.stats().keys_to_load.load(Ordering::Relaxed)
-    }
-
-    #[test]
-    fn one_slice_of_upkeep_is_enough_to_load_all_keys() {
-        let mut worker = restarted_worker(5000);
-        assert_eq!(keys_to_load(&worker), 5000);
-        worker.upkeep();
-        while worker.warm_up.is_running() {
-            std::thread::yield_now();
-        }
-        assert!(!worker.machine.may_be_cold());
-        assert_eq!(worker.dataset().read().stats().resident, 5001);
-        worker.upkeep();
-        assert_eq!(keys_to_load(&worker), 0);
-    }
-
-    #[test]
-    fn no_keys_are_loaded_while_a_snapshot_replaces_the_records() {
-        let mut worker = restarted_worker(10);
-        worker.replacing = true;
-        worker.upkeep();
-        worker.wait_for_warm_up(Duration::MAX);
-        assert_eq!(worker.dataset().read().cold_key_count(), 10);
-        worker.reopen(None).expect("the engine works");
-        worker.upkeep();
-        worker.wait_for_warm_up(Duration::MAX);
-        assert_eq!(worker.dataset().read().cold_key_count(), 0);
-    }
-
-    #[test]
-    fn no_checkpoint_starts_while_a_snapshot_replaces_the_records() {
-        let (mut worker, jobs) = worker(&Arc::default());
-        worker.replacing = true;
-        let (sender, answer) = bounded(1);
-        let callback = Box::new(move |index| sender.send(index).expect("the test waits"));
-        worker.receive(ApplyMessage::Checkpoint(callback));
-        worker.maybe_checkpoint();
-        worker.upkeep();
-        assert!(jobs.is_empty(), "its records would win over the snapshot's");
-        assert!(answer.is_empty());
-        worker.reopen(None).expect("the engine works");
-        assert_eq!(
-            answer.try_recv(),
-            Ok(LogIndex(0)),
-            "of what the memory now holds"
-        );
-    }
-
-    #[test]
-    fn regions_checkpoint_together_when_their_changes_together_are_enough() {
-        let store = Arc::default();
-        let [(mut one, ones), (mut other, others)] = [worker(&store), worker(&store)];
-        for worker in [&mut one, &mut other] {
-            let bytes = worker.dataset().read().databases().write_set_bytes();
-            (
-                worker.options.checkpoint_bytes,
-                worker.options.checkpoint_interval,
-            ) = (2 * bytes, Duration::MAX);
-            worker.owe();
-            worker.maybe_checkpoint();
-        }
-        assert_eq!([ones.len(), others.len()], [0, 1]);
-        one.maybe_checkpoint();
-        assert_eq!(ones.len(), 1);
-        assert!(
-            !other.budget.is_called(),
-            "who follows a call begins no round"
-        );
-    }
-
-    #[test]
-    fn pending_changes_start_a_checkpoint() {
-        let (mut worker, jobs) = worker(&Arc::default());
-        worker.maybe_checkpoint();
-        assert!(matches!(jobs.try_recv(), Ok(CheckpointJob::Checkpoint(_))));
-    }
-
-    #[test]
-    fn an_idle_region_looks_for_dead_records_less_and_less_often() {
-        let mut purges = Purges::default();
-        assert_eq!((0..60).filter(|_| purges.is_due(LogIndex(5))).count(), 6);
-        assert!(purges.is_due(LogIndex(6)));
-    }
-
-    #[test]
-    fn space_is_reclaimed_once_after_moves_have_finished_and_are_on_disk() {
-        let mut purges = Purges::default();
-        let checks = [(0, 0), (5, 9), (20, 9), (20, 9), (20, 30), (20, 30)];
-        let is_thorough = checks.map(|(last, checkpoint)| {
-            purges.check(LogIndex(last), LogIndex(checkpoint)) == DeadPart::Tenth
-        });
-        assert_eq!(is_thorough, [false, false, false, false, true, false]);
     }
 }

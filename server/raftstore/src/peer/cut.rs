@@ -110,10 +110,8 @@ impl Cutting {
     }
 
     /// The last entry of each Region.
-    pub fn indexes(&self) -> impl Iterator<Item = (RegionId, LogIndex)> {
-        self.marks
-            .iter()
-            .map(|(region, mark)| (*region, mark.index))
+    pub fn marks(&self) -> impl Iterator<Item = (RegionId, LogMark)> {
+        self.marks.iter().map(|(region, mark)| (*region, *mark))
     }
 }
 

@@ -110,7 +110,17 @@ impl Peer {
             return Ok(());
         }
         let mut committed = Vec::with_capacity(entries.len());
-        for entry in entries {
+        for mut entry in entries {
+            // It concerns the members of the cluster that a promotion has replaced.
+            if entry.index < self.region().promoted_at
+                && entry.get_entry_type() != EntryType::EntryNormal
+            {
+                entry = Entry {
+                    index: entry.index,
+                    term: entry.term,
+                    ..Entry::default()
+                };
+            }
             let (callbacks, mut timeline) =
                 self.take_callbacks(LogIndex(entry.index), Term(entry.term));
             timeline.note_committed(now.monotonic_ns);

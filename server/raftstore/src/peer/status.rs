@@ -84,6 +84,8 @@ pub struct Status {
     pub first_index: LogIndex,
     /// Last index of the log.
     pub last_index: LogIndex,
+    /// The term of that entry.
+    pub last_term: Term,
     /// Last committed index.
     pub commit_index: LogIndex,
     /// Last applied index.
@@ -116,7 +118,7 @@ pub struct Status {
     pub epoch: RegionEpoch,
     /// Number of voters of the Region.
     pub voters: usize,
-    /// Number of its voters and observers.
+    /// Number of its voters and observers at the primary site.
     pub nodes: usize,
     /// The members of the Region. The list is rebuilt only when they change.
     pub members: Arc<Members>,
@@ -218,6 +220,7 @@ impl Peer {
             leader: self.leader_store(),
             first_index: storage.first_index(),
             last_index: LogIndex(raft.raft_log.last_index()),
+            last_term: Term(raft.raft_log.last_term()),
             commit_index: LogIndex(raft.raft_log.committed),
             applied_index: self.applied,
             apply_lag_ms: self.apply_lag.own_ms,
@@ -234,7 +237,7 @@ impl Peer {
             live_members: self.live_members.stores().clone(),
             epoch: storage.region().epoch.unwrap_or_default(),
             voters: self.voters().len(),
-            nodes: self.voters().len() + self.roles.observers.len(),
+            nodes: self.roles.at_primary_site,
             members: Arc::clone(&self.members),
             clocks: self.clocks.seen().to_vec(),
             time_skew_ms: self.time.skew_ms(),

@@ -72,7 +72,8 @@ impl LinkHandler {
             &format!(
                 "node {recovered} has run RAFT.RECOVER, or has joined a node that has. Its cluster has replaced the one to which this node \
                  belonged. This node's data is untouched, and may contain writes that the recovery has lost. To add this machine to the \
-                 recovered cluster, use an empty dir and --join host:port of node {recovered}"
+                 recovered cluster, use an empty dir and --join host:port of node {recovered}. At another site than that node's, \
+                 also set site: the machine then becomes a standby"
             ),
         )
     }
@@ -173,7 +174,9 @@ impl transport::Handler for LinkHandler {
 
     fn on_dial(&self, store: StoreId, answer: DialAnswer) {
         if !self.identity.is_vacant || self.shared.regions.root().status().term > FIRST_TERM {
-            if answer == DialAnswer::Established(Rejection::Recovered) {
+            if answer == DialAnswer::Established(Rejection::Recovered)
+                && !ops::standby::resume_promotion(&self.shared)
+            {
                 self.yield_to(store);
             }
         } else if !self.identity.is_restored {

@@ -25,7 +25,7 @@
 //! |---|---|
 //! | `view`, `txn`, `object`, `warm`, `position_cache` | what commands use: reads, writes, values, prefetching, hashes of recent keys |
 //! | `format` | the records on disk: `position` (order of keys), `record` (keys and elements), `system` (all else) |
-//! | `memory` | keys in memory, in their `databases`; which of them to evict: `evict`, `recent_uses`; the index of `labels` |
+//! | `memory` | keys in memory, in their `databases`; which of them to evict: `evict`, `recent_uses`; the index of `labels`; the `blessed` keys |
 //! | `capacity` | the limits of memory, disk and indexes; whether the data is a cache |
 //! | `checkpoint` | the way to the disk: `write_set`, `copies` (of large collections), `cleanup` (of deleted ones), `uploads` (of large strings) |
 //! | | the size of the data there: `disk_usage`; with `memory-only`: `fill` |

@@ -91,6 +91,8 @@ pub struct DatasetStats {
     pub dropped: u64,
     /// Keys deleted to make room, since the start.
     pub evicted_keys: u64,
+    /// Keys that BLESS protects from eviction.
+    pub blessed_keys: u64,
     /// Changes of keys for which Redis sends an event, since the start. Entries that are replayed count too.
     pub changes: u64,
     /// Values that wait for [`Dataset::take_garbage`].
@@ -186,6 +188,7 @@ impl Dataset {
             loads: self.counters.loads,
             dropped: self.counters.dropped,
             evicted_keys: self.counters.evicted_keys,
+            blessed_keys: databases.iter().map(|it| it.blessed.len() as u64).sum(),
             changes: self.counters.changes,
             garbage: discarded.sum::<u64>() + self.databases.garbage_objects(),
             resident: databases.iter().map(|database| database.resident).sum(),

@@ -1,6 +1,7 @@
 //! Writes: the execution of one log entry.
 
 mod arrival;
+mod blessing;
 mod capture;
 mod catalog;
 mod change_set;

@@ -5,17 +5,13 @@
 use std::fmt;
 
 use super::{FOOTER_BYTES, bitmap, is_of_redis_8_12};
-use crate::types::codec::{self, VALKEY_VERSION, WITH_BITMAPS};
+use crate::types::codec::{self, VALKEY_VERSION};
 
 /// A feature of a newer server, whose data TinyKV cannot store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NewerFeature {
     /// Values of Redis's type `bitmap` that are longer than any string.
     LongBitmaps,
-    /// Redis's protection of a key from eviction.
-    Bless,
-    /// Redis's JSON writes that create the missing objects on their path.
-    JsonPathCreation,
     /// Valkey's type `pathhash`.
     PathHashes,
     /// The commands that Valkey puts between the keys of a full sync that runs without a fork.
@@ -23,16 +19,11 @@ pub enum NewerFeature {
 }
 
 impl NewerFeature {
-    /// The directive of Redis that turns on [`Self::JsonPathCreation`].
-    pub const JSON_PATH_CREATION: &str = "json-auto-create-deep-paths";
-
     /// The feature of a type or an opcode in a file or payload of this RDB version.
     pub(super) fn of_code(version: u16, code: u8) -> Option<Self> {
         Some(match (version, code) {
             (VALKEY_VERSION.., 23) => Self::PathHashes,
             (VALKEY_VERSION.., 242) => Self::ForklessSync,
-            (VALKEY_VERSION.., _) => return None,
-            (WITH_BITMAPS.., 241) => Self::Bless,
             _ => return None,
         })
     }
@@ -75,11 +66,6 @@ impl NewerFeature {
     pub fn advice(self) -> &'static str {
         match self {
             Self::LongBitmaps => "Split these bitmaps into several keys on that server",
-            Self::Bless => "Send BLESS CLEAR with NO-EVICT for each blessed key on that server",
-            Self::JsonPathCreation => {
-                "Set json-auto-create-deep-paths no on that server, once its clients create each object before they write into it. \
-                 The setting changes only with a restart"
-            }
             Self::PathHashes => {
                 "Store the keys of the type pathhash in another type on that server"
             }
@@ -96,20 +82,15 @@ impl NewerFeature {
 }
 
 /// The commands that write the data of each feature.
-const WRITES: &[(NewerFeature, &[&str])] = &[
-    (NewerFeature::Bless, &["BLESS"]),
-    (
-        NewerFeature::PathHashes,
-        &["PHSET", "PHMSET", "PHDEL", "PHPATHDEL"],
-    ),
-];
+const WRITES: &[(NewerFeature, &[&str])] = &[(
+    NewerFeature::PathHashes,
+    &["PHSET", "PHMSET", "PHDEL", "PHPATHDEL"],
+)];
 
 impl fmt::Display for NewerFeature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::LongBitmaps => "bitmaps that are longer than 512 MB",
-            Self::Bless => "the blessed keys (BLESS) of Redis 8.12",
-            Self::JsonPathCreation => "the automatic creation of JSON paths of Redis 8.12",
             Self::PathHashes => "the path hashes of Valkey 9.2",
             Self::ForklessSync => "the forkless full sync of Valkey 9.2",
         })

@@ -374,24 +374,19 @@ fn listpacks_with_narrow_backlens_are_read() {
 
 #[test]
 fn features_of_newer_servers_are_named() {
-    use NewerFeature::{Bless, PathHashes};
-    for (head, version, code, feature) in [
-        ("REDIS0017", 17, &[241, codec::STRING][..], Bless),
-        ("VALKEY081", 81, &[23], PathHashes),
-    ] {
-        let error = error_of(&file(head, &[[code, b"\x01k\x01v"].concat()]));
-        assert_eq!(error, format!("key \"k\": {}", feature.explain()));
-        let given = payload(&[code, b"\x01v"].concat(), version);
-        assert_eq!(
-            restore(&given, REDIS_8_10),
-            Err(PayloadError::Newer(feature))
-        );
-        assert_eq!(restore(&given, BEFORE), Err(PayloadError::Format));
-        assert_eq!(
-            NewerFeature::of_command(&[b"restore", b"k", b"0", &given]),
-            Some(feature)
-        );
-    }
+    let feature = NewerFeature::PathHashes;
+    let error = error_of(&file("VALKEY081", &[b"\x17\x01k\x01v".to_vec()]));
+    assert_eq!(error, format!("key \"k\": {}", feature.explain()));
+    let given = payload(b"\x17\x01v", 81);
+    assert_eq!(
+        restore(&given, REDIS_8_10),
+        Err(PayloadError::Newer(feature))
+    );
+    assert_eq!(restore(&given, BEFORE), Err(PayloadError::Format));
+    assert_eq!(
+        NewerFeature::of_command(&[b"restore", b"k", b"0", &given]),
+        Some(feature)
+    );
     for (head, code, error) in [
         ("VALKEY081", 242, "forkless-policy require-fork"),
         ("VALKEY081", 241, "unknown type, 241"),

@@ -100,7 +100,7 @@ impl Value {
             let expiry = expire_at_ms.map_or(Expiry::Clear, Expiry::AtMs);
             return txn.set_string(key, value, expiry);
         }
-        txn.remove(key)?;
+        txn.remove_value(key, !self.is_vacant())?;
         match self {
             Self::String(_) => {}
             Self::List(elements) => txn.edit_list(key, |list, edit| {

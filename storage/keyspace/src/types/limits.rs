@@ -32,6 +32,8 @@ pub struct Limits {
     pub stream_idmp: IdmpWindow,
     /// `hll-sparse-max-bytes`: bytes of a sparse HyperLogLog.
     pub hll_sparse_max_bytes: usize,
+    /// `json-auto-create-deep-paths`.
+    pub creates_json_paths: bool,
     /// `script-max-work-ms`, which Redis lacks: the work of a script in an entry.
     pub script_max_work_ms: u64,
     /// `command-max-memory`, which Redis lacks. `usize::MAX`: no limit.
@@ -73,6 +75,7 @@ impl Default for Limits {
             stream_node_max_entries: 100,
             stream_idmp: IdmpWindow::default(),
             hll_sparse_max_bytes: 3000,
+            creates_json_paths: false,
             script_max_work_ms: 10_000,
             command_max_bytes: usize::MAX,
             load_max_bytes: usize::MAX,
@@ -171,6 +174,7 @@ impl From<pb::EntryLimits> for Limits {
             stream_node_max_bytes: message.stream_node_max_bytes as usize,
             stream_node_max_entries: message.stream_node_max_entries as usize,
             list_max_listpack_size: message.list_max_listpack_size,
+            creates_json_paths: message.creates_json_paths,
             hll_sparse_max_bytes: message
                 .hll_sparse_max_bytes
                 .map_or(Self::default().hll_sparse_max_bytes, |bytes| bytes as usize),
@@ -207,6 +211,7 @@ impl From<Limits> for pb::EntryLimits {
             script_max_work_ms: Some(limits.script_max_work_ms),
             stream_idmp_duration: Some(limits.stream_idmp.duration_s),
             stream_idmp_maxsize: Some(limits.stream_idmp.max_size),
+            creates_json_paths: limits.creates_json_paths,
         }
     }
 }

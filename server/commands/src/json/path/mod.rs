@@ -151,6 +151,21 @@ impl<'a> Path<'a> {
         self.steps.iter().all(names_one)
     }
 
+    /// The names with which the path ends.
+    pub(super) fn last_names(&self) -> Vec<Cow<'a, [u8]>> {
+        let names = self.steps.iter().rev().map_while(|step| match step {
+            Step::Name(name) => Some(name.clone()),
+            _ => None,
+        });
+        let mut names: Vec<_> = names.collect();
+        names.reverse();
+        names
+    }
+
+    pub(super) fn has_only_names(&self) -> bool {
+        self.steps.iter().all(|step| matches!(step, Step::Name(_)))
+    }
+
     /// The name of the member that JSON.SET may add. `None` after `..`.
     pub(super) fn last_name(&self) -> Option<Cow<'a, [u8]>> {
         match self.steps.last()? {

@@ -70,7 +70,23 @@ impl Path<'_> {
     ) -> CommandResult<Ways> {
         let lacks =
             |value: Json<'_>| value.shape() == Shape::Object && value.member(name).is_none();
-        self.ways_if(root, &self.steps[..self.steps.len() - 1], rules, lacks)
+        self.ways_before(1, root, rules, lacks)
+    }
+
+    /// The ways to the wanted matches of the path without its last `count` steps.
+    pub(in crate::json) fn ways_before(
+        &self,
+        count: usize,
+        root: Json<'_>,
+        rules: &Rules,
+        is_wanted: impl Fn(Json<'_>) -> bool,
+    ) -> CommandResult<Ways> {
+        self.ways_if(
+            root,
+            &self.steps[..self.steps.len() - count],
+            rules,
+            is_wanted,
+        )
     }
 
     fn ways_if(

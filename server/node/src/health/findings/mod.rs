@@ -15,6 +15,7 @@ mod safeguards;
 mod settings;
 mod sharding;
 mod slow;
+mod standby;
 mod upgrade;
 
 use os::logging::printable;
@@ -39,6 +40,7 @@ pub const SUBJECTS: &[(&str, HealthCheck)] = &[
     ("disk", node::of_disk),
     ("certificates", certificates::of_certificates),
     ("backups", backups::of_backups),
+    ("standby", standby::of_standby),
     ("encryption", encryption::of_encryption),
     ("primary", primary::of_primary),
     ("memory", of_memory),
@@ -91,6 +93,7 @@ pub fn of_cluster(shared: &Shared, reports: &Reports) -> Vec<Finding> {
     of_floor
         .chain(missing)
         .chain(of_placement)
+        .chain(standby::of_sites(shared, reports))
         .chain(reported)
         .collect()
 }

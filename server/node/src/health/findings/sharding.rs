@@ -48,7 +48,7 @@ pub fn missing_copies(shared: &Shared) -> usize {
         let taken = map.placements.values().flat_map(Placement::taken);
         return taken.filter(is_away).count();
     }
-    let joined = members.list.iter().filter(|it| it.has_joined());
+    let joined = members.at_site(false).filter(|it| it.has_joined());
     joined.map(|it| it.store).filter(is_away).count() * map.region_ids().count()
 }
 
@@ -81,8 +81,10 @@ pub fn of_placement(shared: &Shared, reports: &Reports) -> Vec<Finding> {
     }
     // Go by the links, not the reports: a node that is only busy must not look lost.
     let answers = |store: &StoreId| shared.store.reaches(*store);
+    let members = shared.regions.root().members();
     for (region, placement) in &map.placements {
-        if placement.taken().filter(answers).count() <= placement.taken().count() / 2 {
+        let voters = || members.voters_of(placement);
+        if voters().filter(answers).count() <= voters().count() / 2 {
             found.push(finding(
                 format!("Region {region} has no majority."),
                 &format!(

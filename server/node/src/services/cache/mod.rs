@@ -133,7 +133,10 @@ fn note_lack_of_memory(shared: &Shared) {
 }
 
 async fn send_excess(shared: &Shared, region: &Region) {
-    if let Some((excess, leader)) = region.excess().zip(region.leader()) {
+    // The primary site evicts nothing for a standby node, which keeps its keys on disk.
+    if let Some((excess, leader)) = region.excess().zip(region.leader())
+        && !shared.regions.root().members().is_standby(shared.store.id)
+    {
         let report = report_excess(region.id(), excess);
         // After a failure, the next check reports it again.
         let _ = tokio::time::timeout(SETTLED_INTERVAL, report.call(&shared.store, leader)).await;

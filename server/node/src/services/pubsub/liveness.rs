@@ -101,7 +101,9 @@ pub(super) fn missed(shared: &Arc<Shared>, store: StoreId, sent: Instant) {
         .lock()
         .insert(store, LaggingPeer::Unreached);
     if known.is_none() {
-        shared.pubsub.liveness.unaware.lock().insert(store, sent);
+        if !shared.standby.is_distant(store) {
+            shared.pubsub.liveness.unaware.lock().insert(store, sent);
+        }
         shared
             .store
             .background
@@ -166,6 +168,8 @@ pub fn on_link_event(shared: &Arc<Shared>, store: StoreId, link_event: LinkEvent
             .spawn(await_own_removal(Arc::clone(shared)));
     }
     match action {
+        // The subscribers of the primary site outlast the link to the standby site. A node there reports what they have missed.
+        _ if shared.standby.is_distant(store) => {}
         LivenessAction::NothingMissed => {}
         LivenessAction::MayHaveMissed => {
             let reason =

@@ -57,6 +57,7 @@ use storage::ids::StoreId;
 use super::Shared;
 use crate::region::failure::{self, Failure};
 use crate::rpc::Rpc;
+use futures_util::poll;
 use order::DeliveryCondition;
 use prost::Message;
 use smallvec::SmallVec;
@@ -136,23 +137,56 @@ async fn send(
     if shared.store.transport().is_none() {
         return;
     }
-    let sent = Instant::now();
+    let (sent, count) = (Instant::now(), messages.len());
     let mut others = shared.pubsub.liveness.reached(shared.store.others());
     let generation = shared.pubsub.quiet.skip(&mut others, sent);
     let question = || wire::messages(messages, after, shared.store.id);
-    let answers = ask(shared, &others, question).await;
-    for (store, answer) in &answers {
-        if answer
-            .as_ref()
-            .is_some_and(|it| it.numbers.get(messages.len()) == Some(&1))
-        {
-            shared.pubsub.quiet.note_promise(*store, generation);
+    let distant = take_distant(shared, &mut others);
+    if !distant.is_empty() {
+        let (own, question) = (Arc::clone(shared), question());
+        let mut sending = Box::pin(async move {
+            let answers = question.call_each(&own.store, &distant, None).await;
+            note_answers(&own, &answers, count, (generation, sent));
+        });
+        // The first poll sends the messages, so they keep their order.
+        if poll!(&mut sending).is_pending() {
+            shared.store.background.spawn(sending);
         }
     }
-    for store in add(reached, answers) {
-        liveness::missed(shared, store, sent);
-    }
+    let answers = ask(shared, &others, question).await;
+    note_answers(shared, &answers, count, (generation, sent));
+    add(reached, answers);
     shared.pubsub.liveness.until_all_are_aware().await;
+}
+
+/// Notes which nodes promise to stay quiet after `count` messages, and which may have missed them.
+fn note_answers(
+    shared: &Arc<Shared>,
+    answers: &[(StoreId, Option<remote::Numbers>)],
+    count: usize,
+    (generation, sent): (u64, Instant),
+) {
+    for (store, answer) in answers {
+        match answer {
+            Some(it) if it.numbers.get(count) == Some(&1) => {
+                shared.pubsub.quiet.note_promise(*store, generation);
+            }
+            Some(_) => {}
+            None => liveness::missed(shared, *store, sent),
+        }
+    }
+}
+
+/// Takes the nodes of the standby site out of `others`, unless this node is one of them. No publisher waits for them.
+fn take_distant(shared: &Shared, others: &mut SmallVec<StoreId, 4>) -> Vec<StoreId> {
+    let distant = shared.standby.distant.read();
+    let taken = others
+        .iter()
+        .copied()
+        .filter(|it| distant.contains(it))
+        .collect();
+    others.retain(|it| !distant.contains(it));
+    taken
 }
 
 /// How many clients of all nodes each of these messages would reach.
@@ -207,27 +241,23 @@ pub fn deliver(shared: &Shared, message: &PubSubMessage<'_>) -> u64 {
     delivery.receivers
 }
 
-/// Adds the other nodes' responses to `numbers`. Returns the nodes that did not answer.
-fn add(numbers: &mut Numbers, answers: Vec<(StoreId, Option<remote::Numbers>)>) -> Vec<StoreId> {
-    let mut silent = Vec::new();
-    for (store, answer) in answers {
-        if answer.is_none() {
-            silent.push(store);
-        }
+/// Adds the other nodes' responses to `numbers`.
+fn add(numbers: &mut Numbers, answers: Vec<(StoreId, Option<remote::Numbers>)>) {
+    for (_, answer) in answers {
         for (sum, more) in numbers.iter_mut().zip(answer.unwrap_or_default().numbers) {
             *sum += more;
         }
     }
-    silent
 }
 
-/// Asks all other nodes at the same time, except nodes that are known to be unreachable or quiet.
+/// Asks all other nodes at the same time, except nodes that are known to be unreachable, quiet or distant.
 async fn ask_others<R: Message + Default>(
     shared: &Arc<Shared>,
     question: impl FnOnce() -> Rpc<R>,
 ) -> Vec<(StoreId, Option<R>)> {
     let mut others = shared.pubsub.liveness.reached(shared.store.others());
     shared.pubsub.quiet.skip(&mut others, Instant::now());
+    take_distant(shared, &mut others);
     ask(shared, &others, question).await
 }
 

@@ -40,7 +40,7 @@ impl SlotMaster {
             return Self::Substitute(store.id);
         }
         // This node may be cut off. So it sends its clients to the side on which the Region has its majority.
-        let mut others = voters(region);
+        let mut others = voters(&shared.regions.root().members(), region);
         others.retain(|it| *it != store.id);
         if is_stopped {
             others.retain(|it| absent.has(*it));

@@ -115,6 +115,7 @@ pub(super) fn sum<'r>(regions: impl Iterator<Item = &'r RegionFacts>) -> Dataset
         loads: sum(&|it| it.loads),
         dropped: sum(&|it| it.dropped),
         evicted_keys: sum(&|it| it.evicted_keys),
+        blessed_keys: sum(&|it| it.blessed_keys),
         changes: sum(&|it| it.changes),
         garbage: sum(&|it| it.garbage),
         resident: sum(&|it| it.resident),

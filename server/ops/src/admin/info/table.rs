@@ -15,10 +15,12 @@ use commands::script::lua_bytes;
 use keyspace::dataset::CACHE_SETTING;
 use node::health::findings;
 use node::region::Region;
+use node::services::standby::StandbyFigures;
 use raftstore::{EXPIRE_ROUNDS_PER_SECOND, Role};
 use storage::proto::store::LinkState;
 
 use super::exposition::MetricKind::{Counter, Histogram};
+use super::facts::Facts;
 use super::fields::{self, percent, seconds, yes};
 use super::regions::Sharding;
 use super::row::{
@@ -228,6 +230,7 @@ const STATS: &[Row] = &[
     number("expired_keys", |f| f.data().expired_keys).metric("keys_expired_total", "Keys deleted because they expired."),
     number("expired_subkeys", |f| f.data().expired_fields),
     number("evicted_keys", |f| f.data().evicted_keys).metric("keys_evicted_total", "Keys deleted to make room."),
+    number("blessed_keys", |f| f.data().blessed_keys),
     counter("evicted_clients").metric("clients_evicted_total", "Connections closed by maxmemory-clients."),
     number("evicted_scripts", |f| f.data().evicted_scripts),
     counter("client_query_buffer_limit_disconnections"),
@@ -311,11 +314,19 @@ const RAFT: &[Row] = &[
     number("raft_leader_id", |f| f.raft().leader.map_or(0, |leader| leader.get())),
     group(|f, text| fields::lease(f.lease_ns(), text)),
     number("raft_voters", |f| f.raft().voters as u64).metric("raft_voters", "Members that vote."),
-    number("raft_observers", |f| (f.raft().nodes - f.raft().voters) as u64),
+    number("raft_observers", |f| f.raft().nodes.saturating_sub(f.raft().voters) as u64),
     number("raft_members", |f| f.raft().members.list.len() as u64),
     text("raft_conf_ver", |f| f.raft().members.conf_ver.to_string()),
     flag("raft_joint", |f| f.raft().members.is_joint),
     group(fields::members),
+    text("raft_site", |f| f.raft().members.site_of(f.shared.store.id).into()).when(has_standby),
+    text("raft_primary_site", |f| f.raft().members.sites.primary.clone()).when(has_standby),
+    number("standby_nodes", |f| f.raft().members.sites.standby_stores.len() as u64).when(has_standby)
+        .metric("standby_nodes", "Members at the standby site."),
+    text("standby_status", |f| StandbyFigures::of(f.shared).map_or("", StandbyFigures::status).into()).when(has_standby),
+    metric("standby_copying", "1 while the standby site has no whole copy.", |f| StandbyFigures::of(f.shared).is_some_and(|it| !it.is_ok).into()),
+    number("standby_lag_ms", |f| StandbyFigures::of(f.shared).map_or(0, |it| it.lag_ms)).when(has_standby)
+        .metric("standby_lag_milliseconds", "The age of the data that a promotion of the standby site would yield."),
     number("raft_waiting_clients", |f| f.each(|it| it.waiting().0 as u64).sum()),
     flag("raft_is_cache", |f| f.root().settings().values.contains_key(CACHE_SETTING)),
     text("raft_settings_differ", fields::differing_settings),
@@ -409,3 +420,7 @@ const NOT_IN_INFO: &[Row] = &[
     recorded(Counter, "raft_messages_dropped_total", "Raft messages that this node received and dropped."),
     recorded(Histogram, "checkpoint_seconds", "Time to write a checkpoint."),
 ];
+
+fn has_standby(facts: &Facts<'_>) -> bool {
+    facts.raft().members.has_standby()
+}

@@ -164,9 +164,10 @@ impl Drain {
         let others = reports.iter().filter(|it| it.store_id != store.get());
         let answering = answering(shared, &status);
         let answers = |store: &StoreId| answering.contains(store);
-        let stopped = own
-            .clone()
-            .find(|(_, it)| it.taken().filter(answers).count() <= it.taken().count() / 2);
+        let stopped = own.clone().find(|(_, it)| {
+            let voters = || status.members.voters_of(it);
+            voters().filter(answers).count() <= voters().count() / 2
+        });
         let (copies, nodes) = (root.map().replicas.into(), status.nodes as u64 - 1);
         Some(Self {
             lack_of_memory: lack_of_memory(shared, &reports, copies, nodes),

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use base::config::Settings;
 use base::config::peers::{self, BUS_PORT_OFFSET, PeerAddress};
+use base::config::sharding::check_site;
 use bytes::BytesMut;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
@@ -14,6 +15,7 @@ use node::services::{AdminCall, Shared, users};
 use raftstore::{BootstrapWait, Members};
 use storage::ids::{FIRST_REGION, StoreId};
 use storage::level;
+use storage::level::SITES;
 use storage::proto::command::{MemberAction, Request};
 use storage::proto::shard::Leaving;
 use storage::proto::shard::shard_command::Action;
@@ -36,7 +38,7 @@ const LEAVE_LIMIT: Duration = Duration::from_secs(30);
 /// How long RAFT.CLUSTER INIT waits for the new cluster's leader. The bootstrap goes on after that.
 const INIT_LIMIT: Duration = Duration::from_secs(15);
 
-/// RAFT.NODE ADD id host:port[@bus-port] [PROOF proof] | REMOVE id [DRYRUN [TEXT]]
+/// RAFT.NODE ADD id host:port[@bus-port] [PROOF proof] [SITE name] | REMOVE id [DRYRUN [TEXT]]
 ///
 /// ADD returns what a joining node needs: the node's id (0 lets the cluster choose one), the cluster's id, and the members. With PROOF, the
 /// joining node shows that it knows the secret. With DRYRUN, REMOVE only describes its effect.
@@ -48,9 +50,11 @@ pub(super) async fn node(call: AdminCall) -> CommandResult<BytesMut> {
         if args.flag("PROOF") {
             check_secret(&call, address, args.bytes()?)?;
         }
+        let site = args.flag("SITE").then(|| args.bytes()).transpose()?;
+        let site = String::from_utf8_lossy(site.unwrap_or_default());
+        check_site(&site).map_err(|why| CommandError::reply(format!("ERR wrong site: {why}")))?;
         args.finish()?;
-        let address = new_member(id, address)?;
-        add(&call, address).await
+        add(&call, new_member(id, address)?, &site).await
     } else if args.flag("REMOVE") {
         let store = node_id(args.int()?)?;
         let dry = args.flag("DRYRUN");
@@ -107,13 +111,22 @@ fn new_member(id: i64, address: &[u8]) -> CommandResult<StoreAddress> {
     })
 }
 
-async fn add(call: &AdminCall, address: StoreAddress) -> CommandResult<BytesMut> {
+async fn add(call: &AdminCall, address: StoreAddress, site: &str) -> CommandResult<BytesMut> {
     if call.shared.store.transport().is_none() {
         return Err(CommandError::reply(joining::NO_SECRET));
     }
     users::ensure_bootstrapped(&call.shared)?;
     introduce_this_node(call).await?;
-    let store = change(call, MemberAction::AddLearner, address).await?;
+    let home_site = call.shared.store.config.load().site.clone();
+    // An older leader would give the node a vote.
+    if !site.is_empty() && site != home_site {
+        call.shared.regions.require(SITES).await?;
+    }
+    let mut request = membership_request(MemberAction::AddLearner, address);
+    let change = request.membership.get_or_insert_default();
+    (change.site, change.home_site) = (site.to_owned(), home_site);
+    let added = call.shared.regions.log(request).await;
+    let store = StoreId(added.map_err(|failure| refusal(&failure))?.store_id);
     let members = call.shared.regions.root().members();
     let cluster_id = hex::encode(call.shared.store.cluster_id);
     let members = listed(&members);

@@ -8,6 +8,8 @@
 //! 4. **Leaders** (`leaders`), and then the moves of slots ([`balancer`]).
 //! 5. **Replicas of all Regions** are evened out.
 //!
+//! With a standby site, the replicas of each site are planned apart. Only the primary site gets new Regions and leaders.
+//!
 //! It converges: each replica move lowers the number of replicas that share a zone, or else the sum of the squares of the nodes' replica
 //! counts.
 
@@ -43,6 +45,8 @@ pub struct NodeInfo {
     pub zone: String,
     /// Whether it answers.
     pub health: NodeHealth,
+    /// It belongs to the standby site.
+    pub is_standby: bool,
 }
 
 /// All nodes that have joined.
@@ -73,12 +77,20 @@ pub fn next_step(
     if !map.is_placed() {
         return of_slots().map(PlacementTask::Slots);
     }
-    let cluster = PlannedCluster::new(root, nodes);
-    if let Some(repair) = cluster.vacate().or_else(|| cluster.repair()) {
-        return Some(PlacementTask::MoveReplica(repair));
-    }
-    if map.is_paused {
-        return None;
+    let has_sites = nodes.values().any(|it| it.is_standby);
+    let moves = |it| PlacementTask::MoveReplica(MoveReplica { has_sites, ..it });
+    let sites = has_sites.then(|| [false, true].map(|it| at_site(map, nodes, it)));
+    let (map, nodes) = sites
+        .as_ref()
+        .map_or((map, nodes), |[(map, nodes), _]| (map, nodes));
+    let cluster = PlannedCluster::new(root, map, nodes);
+    let standby = sites
+        .as_ref()
+        .map(|[_, (map, nodes)]| PlannedCluster::new(root, map, nodes));
+    let repair =
+        (cluster.vacate().or_else(|| cluster.repair())).or_else(|| standby.as_ref()?.repair());
+    if repair.is_some() || map.is_paused {
+        return repair.map(moves);
     }
     let of_slots = match of_slots() {
         Some(balancer::BalancerTask::AddRegion) => {
@@ -96,16 +108,30 @@ pub fn next_step(
         .placements
         .values()
         .all(|it| it.is_settled() || !cluster.has_majority(it));
-    let even = cluster.even_out(if slots_move { small } else { usize::MAX });
-    (even.map(PlacementTask::MoveReplica))
+    let most_slots = if slots_move { small } else { usize::MAX };
+    let even = (cluster.even_out(most_slots)).or_else(|| standby?.even_out(most_slots));
+    (even.map(moves))
         .or_else(|| leaders::choose(&cluster).map(PlacementTask::Lead))
         .or(of_slots.filter(|_| is_settled).map(PlacementTask::Slots))
+}
+
+/// The map and the nodes without those of the other site.
+fn at_site(map: &Map, nodes: &NodeInfos, is_standby: bool) -> (Map, NodeInfos) {
+    let is_there = |store| nodes.get(&StoreId(store)).is_some_and(|it| it.is_standby) == is_standby;
+    let (mut map, mut nodes) = (map.clone(), nodes.clone());
+    nodes.retain(|store, _| is_there(store.get()));
+    for placement in map.placements.values_mut() {
+        placement.replicas.retain(|it| is_there(it.store));
+    }
+    (map, nodes)
 }
 
 /// The nodes and their replicas, as they will be when all changes under way are done.
 struct PlannedCluster<'c> {
     map: &'c Map,
     nodes: &'c NodeInfos,
+    /// The nodes are those of the standby site, so none of their replicas votes.
+    is_standby: bool,
     replicas: BTreeMap<StoreId, usize>,
     /// The size of each Region, in ordinary slots.
     slots: BTreeMap<u64, usize>,
@@ -116,10 +142,11 @@ struct PlannedCluster<'c> {
 }
 
 impl<'c> PlannedCluster<'c> {
-    fn new(root: &'c Shard, nodes: &'c NodeInfos) -> Self {
+    fn new(root: &Shard, map: &'c Map, nodes: &'c NodeInfos) -> Self {
         let mut cluster = Self {
-            map: root.map(),
+            map,
             nodes,
+            is_standby: nodes.values().any(|it| it.is_standby),
             replicas: BTreeMap::new(),
             slots: BTreeMap::new(),
             busy: BTreeSet::new(),
@@ -178,7 +205,10 @@ impl<'c> PlannedCluster<'c> {
         let up = placement
             .taken()
             .filter(|it| self.health(*it) == NodeHealth::Up);
-        up.count() > placement.taken().count() / 2
+        // After RAFT.RECOVER REGION, the only voter may be at the other site.
+        self.is_standby
+            || placement.replicas.is_empty()
+            || up.count() > placement.taken().count() / 2
     }
 
     /// How many of `others` are in the zone of `store`.
@@ -282,7 +312,7 @@ impl<'c> PlannedCluster<'c> {
                 let rest = placed
                     .iter()
                     .filter(|it| **it != from && self.health(**it) == NodeHealth::Up);
-                to.is_some() || rest.count() > (placed.len() - 1) / 2
+                to.is_some() || self.is_standby || rest.count() > (placed.len() - 1) / 2
             };
             return (goes && leaves_majority())
                 .then(|| move_replica(region, Some(from), to, reason(from)));
@@ -371,6 +401,7 @@ fn move_replica(
         from: from.map_or(0, StoreId::get),
         to: to.map_or(0, StoreId::get),
         reason: reason.into(),
+        has_sites: false,
     }
 }
 

@@ -46,6 +46,7 @@ impl World {
                 NodeInfo {
                     zone: (*zone).to_owned(),
                     health: NodeHealth::Up,
+                    is_standby: false,
                 },
             );
         }

@@ -2,32 +2,26 @@
 //!
 //! Until then they are only in memory. If this node stops first, their moments cannot be restored, but the next cut has all their writes.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow, bail, ensure};
-use futures_util::future::join_all;
+use anyhow::anyhow;
 use node::region::failure;
-use node::route::Target;
-use node::rpc::remote::get_log_status;
-use node::services::{Shared, remote_snapshots};
-use raftstore::cut::{self, Cutting, LogMark, STOP_LIMITS_MS, Validity};
-use storage::ids::{FIRST_REGION, LogIndex, RegionId, Term};
+use node::services::Shared;
+use raftstore::cut::STOP_LIMITS_MS;
+use storage::ids::FIRST_REGION;
 use storage::proto::backup::Cut;
 use storage::proto::shard::Empty;
 use storage::proto::shard::shard_command::Action;
 
 use super::describe;
-use super::layout::RegionLayout;
 use super::log::RegionLog;
 use super::remote_snapshot::block_on;
+use crate::transfer::cutting;
 
 /// The pause after a failed cut. Writers are not disturbed in between.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for a cut, until this node has executed its entries.
 const CUT_LIMIT: Duration = Duration::from_secs(10);
-/// Time between two checks of that progress.
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The most cuts that wait while the storage is down: a day's by default. Beyond that, every second one is dropped.
 const MAX_UNSAVED: usize = 8640;
 
@@ -71,106 +65,18 @@ pub(super) fn take(shared: &Shared, limit: Duration) -> anyhow::Result<Cut> {
 }
 
 async fn cut_now(shared: &Shared) -> anyhow::Result<Cut> {
-    // No leader is stopped while another one cannot answer.
-    catch_up(shared, &shared.regions.targets()).await?;
-    let layout = RegionLayout::of(shared);
-    let regions = layout
-        .regions(shared)
-        .context("a Region is being created")?;
-    let (cutting, unix_ms) = stop_together(shared, &regions).await?;
-    loop {
-        let executed = catch_up(shared, &regions).await?;
-        match cutting.validity(|id| executed.get(&id).copied()) {
-            Validity::Counts => break,
-            Validity::Open => tokio::time::sleep(POLL_INTERVAL).await,
-            Validity::Void => bail!("the leaders keep changing"),
-        }
-    }
-    ensure!(
-        RegionLayout::of(shared) == layout,
-        "the Regions keep changing"
-    );
-    let indexes = cutting.indexes().map(|(id, index)| (id.get(), index.get()));
+    let taken = cutting::take(shared, &STOP_LIMITS_MS).await?;
+    let marks = taken.cutting.marks();
     let cut = Cut {
-        unix_ms,
-        indexes: indexes.collect(),
-        last_region: layout.last_region,
+        unix_ms: taken.unix_ms,
+        indexes: marks
+            .map(|(id, mark)| (id.get(), mark.index.get()))
+            .collect(),
+        last_region: taken.last_region,
         previous_ms: 0,
     };
     close_root(shared, cut.indexes[&FIRST_REGION.get()]).await?;
     Ok(cut)
-}
-
-/// How far each Region is executed, after a ReadIndex.
-async fn catch_up(
-    shared: &Shared,
-    regions: &[Target],
-) -> anyhow::Result<BTreeMap<RegionId, LogMark>> {
-    let log_status = async |target: &Target| match target {
-        Target::Replica(region) => region
-            .barrier()
-            .await
-            .ok()
-            .map(|()| remote_snapshots::log_status(region)),
-        Target::Remote(_) => {
-            let question = get_log_status(target.id(), true);
-            let log_status =
-                async { question.call(&shared.store, target.leader()?).await.ok() }.await;
-            if log_status.is_none() {
-                shared.regions.find_leader(target);
-            }
-            log_status
-        }
-    };
-    let mut marks = BTreeMap::new();
-    for (target, log_status) in regions
-        .iter()
-        .zip(join_all(regions.iter().map(log_status)).await)
-    {
-        let log_status =
-            log_status.with_context(|| format!("Region {} has no leader", target.id()))?;
-        marks.insert(
-            target.id(),
-            LogMark {
-                index: LogIndex(log_status.applied_index),
-                term: Term(log_status.applied_term),
-            },
-        );
-    }
-    Ok(marks)
-}
-
-/// Steps 1 and 2 of a cut. Also returns the Unix time of its moment.
-async fn stop_together(shared: &Shared, regions: &[Target]) -> anyhow::Result<(Cutting, u64)> {
-    let ids: Vec<RegionId> = regions.iter().map(|region| region.id()).collect();
-    for stop_ms in STOP_LIMITS_MS {
-        let first = ask_all(shared, regions, stop_ms).await;
-        let unix_ms = shared.store.time.unix_now_ms();
-        let second = ask_all(shared, regions, 0).await;
-        if let Some(cutting) = Cutting::new(&ids, &first, &second) {
-            return Ok((cutting, unix_ms));
-        }
-    }
-    bail!("the leaders of the Regions do not answer in time")
-}
-
-async fn ask_all(shared: &Shared, regions: &[Target], stop_ms: u32) -> Vec<Option<LogMark>> {
-    let ask = async |region: &Target| {
-        let question = cut::question(region.id(), stop_ms);
-        let response = match region.leader()? {
-            leader if leader == shared.store.id => {
-                region.replica()?.propose(question).await.ok()?
-            }
-            leader => shared
-                .store
-                .transport()?
-                .forward(leader, question)
-                .await
-                .ok()?,
-        };
-        LogMark::of(&response)
-    };
-    join_all(regions.iter().map(ask)).await
 }
 
 /// The Root's saved log never ends with an empty entry. If the one at `index` is empty, another one has to follow.

@@ -8,16 +8,16 @@ use storage::proto::shard::Map;
 
 /// The Regions of a cluster. Ids are never reused, so if two layouts are equal, the cluster had no other layout between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct RegionLayout {
+pub(in crate::transfer) struct RegionLayout {
     /// All but the Root, ascending.
     pub(super) others: Vec<RegionId>,
     /// The greatest id that such a Region ever had, or 0.
-    pub(super) last_region: u64,
+    pub(in crate::transfer) last_region: u64,
 }
 
 impl RegionLayout {
     /// The layout, as far as this node has executed the Root's log.
-    pub(super) fn of(shared: &Shared) -> Self {
+    pub(in crate::transfer) fn of(shared: &Shared) -> Self {
         Self::of_map(shared.regions.root().memory().shard().map())
     }
 
@@ -46,7 +46,7 @@ impl RegionLayout {
     }
 
     /// The Regions, the Root first. `None` if this node cannot reach one of them yet.
-    pub(super) fn regions(&self, shared: &Shared) -> Option<Vec<Target>> {
+    pub(in crate::transfer) fn regions(&self, shared: &Shared) -> Option<Vec<Target>> {
         let ids = [&FIRST_REGION].into_iter().chain(&self.others);
         ids.map(|id| shared.regions.target(*id)).collect()
     }

@@ -40,7 +40,7 @@ mod claim;
 mod cutter;
 pub mod earlier;
 mod layers;
-mod layout;
+pub(super) mod layout;
 mod lineage;
 mod log;
 mod maker;
@@ -55,7 +55,7 @@ mod shipper;
 mod survey;
 mod task;
 mod threads;
-mod time;
+pub(crate) mod time;
 
 use std::sync::Arc;
 use std::thread;

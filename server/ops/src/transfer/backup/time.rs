@@ -4,7 +4,7 @@ use anyhow::Context;
 use chrono::{DateTime, SecondsFormat};
 
 /// In UTC.
-pub(super) fn show(unix_ms: u64) -> String {
+pub(crate) fn show(unix_ms: u64) -> String {
     let time = DateTime::from_timestamp_millis(unix_ms as i64).unwrap_or_default();
     time.to_rfc3339_opts(SecondsFormat::Millis, true)
 }

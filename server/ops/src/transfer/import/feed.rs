@@ -6,7 +6,6 @@ use std::io::BufRead;
 use anyhow::bail;
 use bytes::BytesMut;
 use commands::suggestions::add_on_any_version;
-use keyspace::dataset::Object;
 use keyspace::rdb::file::{FileKey, FilePart, FileReader};
 use keyspace::rdb::{self, Bitmap, ExpiringField, Value};
 use keyspace::types::Kind;
@@ -180,16 +179,6 @@ impl ImportReader {
         Ok(self.totals)
     }
 
-    /// Hands over a key of a data set; `None` when the receiver is gone.
-    pub(super) fn object(
-        &mut self,
-        db: u8,
-        key: &[u8],
-        object: &Object<'_>,
-    ) -> anyhow::Result<Option<()>> {
-        self.key(&FileKey::of(db, key, object))
-    }
-
     pub(super) fn function(&mut self, source: &[u8]) {
         let mut args: Vec<&[u8]> = vec![b"FUNCTION", b"LOAD"];
         if self.others == ExistingKeys::Replaced {
@@ -199,7 +188,21 @@ impl ImportReader {
         self.batch.push(&args);
     }
 
-    fn key(&mut self, key: &FileKey) -> anyhow::Result<Option<()>> {
+    /// Hands over a key, or a slice of one; `None` when the receiver is gone.
+    pub(super) fn key(&mut self, key: &FileKey) -> anyhow::Result<Option<()>> {
+        let taken = self.value(key)?;
+        if key.is_blessed && key.is_last && !self.skips_slices && !self.has_expired(key) {
+            self.set_strings();
+            self.batch.push(&[b"BLESS", b"SET", &key.key, b"NO-EVICT"]);
+        }
+        Ok(taken)
+    }
+
+    fn has_expired(&self, key: &FileKey) -> bool {
+        key.expire_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms)
+    }
+
+    fn value(&mut self, key: &FileKey) -> anyhow::Result<Option<()>> {
         let name = key.key.escape_ascii();
         if key.db >= u64::from(DB_COUNT) {
             bail!(
@@ -208,7 +211,7 @@ impl ImportReader {
             );
         }
         let db = key.db as u32;
-        if key.expire_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms) {
+        if self.has_expired(key) {
             self.totals.expired += u64::from(key.is_first);
             return Ok(Some(()));
         }

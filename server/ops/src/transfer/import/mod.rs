@@ -237,6 +237,7 @@ async fn replayed(
         skip_unreadable,
         now_ms: shared.store.time.unix_now_ms(),
         series: settings.series.clone(),
+        creates_json_paths: settings.limits.creates_json_paths,
     };
     let shared_progress = Arc::clone(&progress);
     std::thread::Builder::new()

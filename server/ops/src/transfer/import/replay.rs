@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, bail};
 use base::process::folders::remove_if_there;
-use keyspace::rdb::file::{FileHead, FileReader};
+use keyspace::rdb::file::{FileHead, FileKey, FileReader};
 use node::route::replies;
 use node::services::imports::ImportTotals;
 use os::allocator;
@@ -43,6 +43,8 @@ pub(super) struct Options {
     pub(super) now_ms: u64,
     /// The directives `ts-*`.
     pub(super) series: SeriesDefaults,
+    /// `json-auto-create-deep-paths`.
+    pub(super) creates_json_paths: bool,
 }
 
 /// Executes the files of an append-only file in order. Writes the number of executed bytes to `progress`.
@@ -90,6 +92,7 @@ impl Replay {
         let mut scratch =
             Scratch::open(engine, circumstances.maxmemory_bytes, circumstances.now_ms)?;
         scratch.series = circumstances.series.for_entry();
+        scratch.creates_json_paths = circumstances.creates_json_paths;
         Ok(Self {
             scratch,
             skip_unreadable: circumstances.skip_unreadable,
@@ -224,7 +227,11 @@ impl Replay {
                 done += 1;
                 feed.reach(size * done / all);
                 taken = match object {
-                    Some(object) => feed.object(*db, key, object),
+                    Some(object) => {
+                        let mut found = FileKey::of(*db, key, object);
+                        found.is_blessed = view.is_blessed(key);
+                        feed.key(&found)
+                    }
                     None => Ok(Some(())),
                 };
                 match taken {

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use anyhow::Context;
 use bytes::Bytes;
+use keyspace::types::Limits;
 use prost::Message;
 use storage::engine::Engine;
 use storage::ids::FIRST_REGION;
@@ -25,6 +26,8 @@ pub(crate) struct Scratch {
     pub(super) json_module: Option<JsonModule>,
     /// The directives `ts-*`, which the commands of an AOF do not contain.
     pub(super) series: Option<Box<SeriesDefaults>>,
+    /// `json-auto-create-deep-paths`, which they do not contain either.
+    pub(super) creates_json_paths: bool,
     /// When it was opened, and the Unix time of that moment in milliseconds.
     opened: (Instant, u64),
 }
@@ -40,6 +43,7 @@ impl Scratch {
             data: Offline::open(FIRST_REGION, engine, [0; 16], maxmemory_bytes)?,
             json_module: None,
             series: None,
+            creates_json_paths: false,
             opened: (Instant::now(), unix_now_ms),
         };
         scratch.apply(RaftCmdRequest {
@@ -74,11 +78,16 @@ impl Scratch {
 
     fn apply(&self, entry: RaftCmdRequest) -> storage::Result<Bytes> {
         let (opened, opened_ms) = self.opened;
+        let limits = Limits {
+            creates_json_paths: self.creates_json_paths,
+            ..Limits::default()
+        };
         let entry = RaftCmdRequest {
             header: Some(RequestHeader {
                 now_ms: opened_ms + opened.elapsed().as_millis() as u64,
                 seed: self.data.index().next().get(),
                 series: self.series.clone(),
+                limits: Some(limits.into()),
                 ..RequestHeader::default()
             }),
             ..entry

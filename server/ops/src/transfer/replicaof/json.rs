@@ -4,12 +4,12 @@
 
 use anyhow::{bail, ensure};
 use commands::spec::Group;
-use keyspace::rdb::{self, NewerFeature, Value};
+use keyspace::rdb::{self, Value};
 use keyspace::types::json::ALTERED;
 use os::outbound::Outbound;
 use resp::Frame;
 use state_machine::Call;
-use storage::level::Level;
+use storage::level::{Level, REDIS_8_12};
 use storage::proto::store::JsonModule;
 
 use super::Stuck;
@@ -27,23 +27,30 @@ pub(super) fn ask_modules(server: &mut Outbound<'_>) -> anyhow::Result<Vec<Strin
     Ok(modules.map(str::to_owned).collect())
 }
 
-/// Fails with [`Stuck`] if the primary creates the missing objects on the path of a write. It replicates such a write unchanged, and a
-/// path that also matches an existing value does not show what was created. A primary that refuses CONFIG GET passes.
-pub(super) fn check_path_creation(
+/// Adds whether the primary creates the missing objects on the path of a write, because it replicates such a write unchanged. That stays
+/// unknown if it refuses CONFIG GET.
+pub(super) fn with_path_creation(
     server: &mut Outbound<'_>,
     module: Option<JsonModule>,
-) -> anyhow::Result<()> {
-    if !module.is_some_and(JsonModule::is_of_redis_8_12) {
-        return Ok(());
-    }
-    let question = ["CONFIG", "GET", NewerFeature::JSON_PATH_CREATION];
-    let reply = server.exchange(&question, MAX_REPLY_BYTES)?;
+    level: Level,
+) -> anyhow::Result<Option<JsonModule>> {
+    let Some(mut module) = module.filter(|it| it.is_of_redis_8_12()) else {
+        return Ok(module);
+    };
+    let reply = server.exchange(
+        &["CONFIG", "GET", JsonModule::PATH_CREATION],
+        MAX_REPLY_BYTES,
+    )?;
     let value = reply.as_slice().and_then(|pair| pair.get(1)?.as_str());
+    let creates_paths = value.map(|it| it == "yes");
     ensure!(
-        value != Some("yes"),
-        Stuck::at(NewerFeature::JsonPathCreation.explain())
+        creates_paths != Some(true) || level >= REDIS_8_12,
+        Stuck::at(
+            "the primary creates JSON paths, which needs a version that not all nodes here run yet"
+        )
     );
-    Ok(())
+    module.creates_paths = creates_paths.filter(|_| level >= REDIS_8_12);
+    Ok(Some(module))
 }
 
 /// Fails if this write could have another result here than on the primary, and applying the entry would not detect that.

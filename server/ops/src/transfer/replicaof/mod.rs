@@ -255,7 +255,7 @@ fn run_link(
         false => Ok(Vec::new()),
     };
     let reached = entries.connect()?;
-    json::check_path_creation(&mut server, json_module)?;
+    let json_module = json::with_path_creation(&mut server, json_module, entries.level())?;
     let mut position = match ask_for_stream(&mut server, reached.clone())? {
         SyncStart::Resume(position) => position,
         SyncStart::Copy(position) => {

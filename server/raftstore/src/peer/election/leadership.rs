@@ -182,7 +182,8 @@ impl Peer {
             self.leadership.stands_back = true;
             return self.observe(now);
         }
-        if self.is_changing() {
+        // A switchover decides by itself when to hand over.
+        if self.is_changing() || self.is_standby(self.config.peer.get()) {
             return;
         }
         if let Some(successor) = self.choose_successor(now) {
@@ -242,9 +243,18 @@ impl Peer {
         (self.other_voters()).filter_map(|voter| Some((voter, self.fitness_as_successor(voter)?)))
     }
 
+    /// The voter with the highest priority that could take over now.
+    pub(crate) fn best_successor(&self) -> Option<u64> {
+        let best = self
+            .successors()
+            .max_by_key(|(voter, it)| (it.priority, Reverse(*voter)));
+        best.map(|(voter, _)| voter)
+    }
+
     fn fitness_as_successor(&self, voter: u64) -> Option<Fitness> {
         let is_passed_over = |(id, until_ns)| id == voter && self.last_tick_ns < until_ns;
         let is_ready = self.has_caught_up(voter)
+            && !self.is_standby(voter)
             && self.live_members.stores().contains(&store_of(voter))
             && !self.leadership.passed_over.is_some_and(is_passed_over);
         is_ready.then_some(self.report_of(voter)?.fitness)
@@ -264,7 +274,9 @@ impl Peer {
     /// Whether a voter could take over from this leader, and would keep the leadership.
     pub(crate) fn may_lead(&self, voter: u64) -> bool {
         if voter == self.config.peer.get() {
-            return self.priority() != LAST_RESORT && !self.live_members.is_stopping;
+            return self.priority() != LAST_RESORT
+                && !self.live_members.is_stopping
+                && !self.is_standby(voter);
         }
         (self.fitness_as_successor(voter))
             .is_some_and(|it| it.priority != LAST_RESORT && it.may_replace(&self.own_fitness()))

@@ -268,7 +268,11 @@ impl Peer {
     pub(crate) fn may_campaign(&self) -> bool {
         let log = &self.raft.raft_log;
         let gap = self.lost_tail.gap.as_ref();
-        gap.is_none_or(|gap| gap.is_settled && (log.last_term(), log.last_index()) >= gap.newest())
+        // After a promotion, only a replica that has its point may lead.
+        log.last_index() >= self.region().promoted_at
+            && gap.is_none_or(|gap| {
+                gap.is_settled && (log.last_term(), log.last_index()) >= gap.newest()
+            })
     }
 
     /// Drops the vote requests of a campaign that Raft began on its own timer. So no voter is asked, and the term stays the same.

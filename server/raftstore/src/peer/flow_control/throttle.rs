@@ -5,7 +5,7 @@
 //! | receives or installs a snapshot | the room that is left in the log, spread over the snapshot's expected total time |
 //! | receives a snapshot from memory that writes outrun | half of what the member receives; nothing if the backlog is critical |
 //! | reads the log | two thirds of what it reads |
-//! | is stalled | any amount |
+//! | is stalled, or belongs to the standby site | any amount |
 //!
 //! The room shrinks and the time grows, so the log nears its limit ever more slowly. Writers that stay below the rate notice nothing.
 //! Proposals are released in order, when the rate allows or after [`MAX_DELAY_SECONDS`]. The server's own requests never wait: removals of
@@ -64,7 +64,8 @@ impl Peer {
     /// Called once a tick: sets the rate, and lets the log grow by its share.
     pub(crate) fn tick_throttle(&mut self, now: Now) {
         let now_ns = now.monotonic_ns;
-        let listed = self.catch_ups.iter().filter(|_| self.is_leader());
+        let listed = (self.catch_ups.iter())
+            .filter(|(store, _)| self.is_leader() && !self.members.is_standby(**store));
         let rates = listed.flat_map(|(store, lagging)| {
             let of_backlog = match self.transfers.backlog(*store) {
                 Backlog::Small => None,

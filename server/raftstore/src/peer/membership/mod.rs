@@ -15,6 +15,7 @@ pub(crate) mod bootstrap;
 pub(crate) mod identity;
 pub(crate) mod live_members;
 pub(crate) mod roles;
+pub(crate) mod sites;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ use storage::proto::command::{
     MemberAction, MemberStep, MembershipChange, MembershipEntry, RaftMessage, Request,
 };
 use storage::proto::raft as proto;
-use storage::proto::store::{Announced, Peer as RegionPeer, Region, StoreAddress};
+use storage::proto::store::{Announced, Peer as RegionPeer, Region, Sites, StoreAddress};
 
 use crate::apply::timeline::Timeline;
 use crate::apply::{Callback, Configuration, bind_resp_term, membership_response};
@@ -59,7 +60,7 @@ pub struct Member {
     pub announced: Option<Box<Announced>>,
     /// It votes.
     pub voter: bool,
-    /// It has given up its vote, and stays a full member.
+    /// It is a full member without a vote.
     pub observer: bool,
     /// Its replica id; 0 unless the Region is placed.
     pub replica_id: u64,
@@ -98,6 +99,10 @@ pub struct Members {
     pub next_store: StoreId,
     /// A joint change is under way.
     pub is_joint: bool,
+    /// The members at the standby site. Only the Root has the names.
+    pub sites: Sites,
+    /// The first entry after the promotion of a standby site; 0 if there was none.
+    pub promoted_at: LogIndex,
 }
 
 impl Members {
@@ -131,6 +136,8 @@ impl Members {
             seeds,
             next_store: StoreId(next_store_id(region)),
             is_joint: !conf.voters_outgoing.is_empty(),
+            sites: region.sites.clone().unwrap_or_default(),
+            promoted_at: LogIndex(region.promoted_at),
         }
     }
 
@@ -259,12 +266,18 @@ impl Peer {
         }
         self.check_quorum_after(change)?;
         let (mut changes, mut context, mut first) = (Vec::new(), MembershipEntry::default(), None);
+        context.sites.clone_from(&change.sites);
         for step in &change.steps {
             let address = step.store.clone().unwrap_or_default();
             let (kind, store) = match step.action() {
                 MemberAction::AddLearner => match self.place_for(&address)? {
                     NewMember::Taken(store) => return Ok(ConfChangePlan::Done(store)),
                     NewMember::New(store) => {
+                        if self.is_root() {
+                            let names = (&change.site[..], &change.home_site[..]);
+                            context.sites =
+                                sites::with_new_member(&self.members.sites, store, names)?;
+                        }
                         context.replica_ids.extend(
                             (step.replica_id > 0).then_some((store.get(), step.replica_id)),
                         );
@@ -280,7 +293,9 @@ impl Peer {
                     if self.is_voter(member) {
                         return Ok(ConfChangePlan::Done(member));
                     }
-                    if !self.has_caught_up(peer_of(member)) {
+                    if self.is_standby(peer_of(member)) {
+                        return Err(format!("node {member} belongs to the standby site"));
+                    } else if !self.has_caught_up(peer_of(member)) {
                         return Err(format!(
                             "node {member} has not caught up yet: it becomes a voter by itself when it has"
                         ));
@@ -294,6 +309,16 @@ impl Peer {
                     }
                     (ConfChangeType::AddLearnerNode, member)
                 }
+                MemberAction::Observe => {
+                    let member = self.member(address.store_id)?;
+                    if self.is_voter(member) {
+                        return Ok(ConfChangePlan::Done(member));
+                    }
+                    context.observer = peer_of(member);
+                    (ConfChangeType::AddLearnerNode, member)
+                }
+                // Raft needs a change, and this one changes nothing.
+                MemberAction::SetSites => (ConfChangeType::AddNode, self.config.store),
                 MemberAction::Remove => {
                     (ConfChangeType::RemoveNode, self.member(address.store_id)?)
                 }
@@ -435,24 +460,30 @@ impl Peer {
     pub(crate) fn has_caught_up(&self, id: u64) -> bool {
         let raft = &self.raft;
         raft.prs().get(id).is_some_and(|progress| {
+            // Between sites, thousands of entries may be on their way.
+            let has_up_to = match self.is_standby(id) || self.is_standby(self.config.peer.get()) {
+                true => progress.next_idx - 1,
+                false => progress.matched,
+            };
             progress.state == ProgressState::Replicate
                 && self.answers(id)
                 && !self.is_witness(id)
                 && self.keeps_up_with_applying(id)
-                && progress.matched + PROMOTE_WITHIN_ENTRIES >= raft.raft_log.last_index()
+                && has_up_to + PROMOTE_WITHIN_ENTRIES >= raft.raft_log.last_index()
         })
     }
 
-    /// Promotes one learner whose log is nearly complete. In a Region with data, observers are promoted too.
+    /// Gives one learner whose log is nearly complete its role, or takes the next step of a switchover.
     pub(crate) fn promote_learner(&mut self, now: Now) {
         if !self.is_leader() {
             return;
         }
-        let has_slots = self.executed.is_some_and(|it| it.has_slots);
-        let observers = self.roles.observers.iter().take_while(|_| has_slots);
-        let mut learners = self.roles.joining.iter().chain(observers).copied();
-        let Some(id) = learners.find(|id| self.has_caught_up(*id)) else {
-            return;
+        let learners = self.roles.joining.iter().copied();
+        let ready = learners
+            .chain(self.future_voters())
+            .find(|id| self.has_caught_up(*id));
+        let Some(id) = ready else {
+            return self.leave_former_site(now);
         };
         // In a placed Region, promote even when space is low: the new replica lets a node with a full disk leave.
         let needed = if self.config.replica_id > 0 {
@@ -463,12 +494,21 @@ impl Peer {
         if self.is_changing() || self.stopped || self.room() < needed {
             return;
         }
-        let change = change_of_one(MemberAction::AddVoter, StoreId(id), 0);
-        let promoted: Callback = Box::new(move |result| match result {
-            Ok(_) => tracing::info!("node {id} has caught up and votes from now on"),
-            Err(error) => tracing::info!("node {id} is not promoted yet: {error}"),
+        match self.is_standby(id) {
+            true => self.change_role(MemberAction::Observe, id, now),
+            false => self.change_role(MemberAction::AddVoter, id, now),
+        }
+    }
+
+    fn change_role(&mut self, action: MemberAction, id: u64, now: Now) {
+        let done: Callback = Box::new(move |result| match (result, action) {
+            (Ok(_), MemberAction::AddVoter) => {
+                tracing::info!("node {id} has caught up and votes from now on");
+            }
+            (Ok(_), _) => tracing::info!("node {id} is a standby from now on"),
+            (Err(error), _) => tracing::debug!("node {id} keeps its role for now: {error}"),
         });
-        self.propose_membership(&change, promoted, now);
+        self.propose_membership(&change_of_one(action, StoreId(id), 0), done, now);
     }
 
     /// Applies a committed membership change. An error is fatal.
@@ -500,9 +540,14 @@ impl Peer {
         );
         let joined = self.members.list.iter().filter(|it| it.has_joined());
         region.observers = joined.map(|it| peer_of(it.store)).collect();
-        region
-            .observers
-            .retain(|id| conf_state.learners.contains(id));
+        region.observers.push(context.observer);
+        region.observers.sort_unstable();
+        region.observers.dedup();
+        (region.observers).retain(|id| conf_state.learners.contains(id));
+        region.sites = context.sites.or(region.sites);
+        if let Some(sites) = &mut region.sites {
+            (sites.standby_stores).retain(|id| region.peers.iter().any(|it| it.store_id == *id));
+        }
         self.raft.storage_mut().set_configuration(
             LogIndex(entry.index),
             conf_state.clone(),
@@ -617,7 +662,10 @@ pub(crate) fn change_of_one(
         }),
         replica_id,
     };
-    MembershipChange { steps: vec![step] }
+    MembershipChange {
+        steps: vec![step],
+        ..MembershipChange::default()
+    }
 }
 
 /// The Region after a change: its peers are those of Raft's configuration.

@@ -1,12 +1,12 @@
 //! The members of a Region, sorted by role. The work for each tick and message uses these lists, so it does not grow with the observers.
 //!
-//! An *observer* is a member that has given up its vote. For Raft it is a learner. Only a Root without slots has observers, and
-//! `sharding::voters` chooses them.
+//! An *observer* is a full member without a vote. For Raft it is a learner. The members at a [standby site](super::sites) are observers.
+//! So are those that `sharding::voters` chooses in a Root without slots.
 
 use raft::eraftpb::ConfState;
 
 use crate::peer::membership::Members;
-use crate::peer::{Peer, peer_of};
+use crate::peer::{Peer, peer_of, store_of};
 
 /// Raft's ids, ascending in each list.
 #[derive(Debug, Default)]
@@ -17,6 +17,8 @@ pub(crate) struct Roles {
     pub(crate) observers: Vec<u64>,
     /// The learners that have never voted.
     pub(crate) joining: Vec<u64>,
+    /// The number of voters and observers at the primary site.
+    pub(crate) at_primary_site: usize,
 }
 
 impl Roles {
@@ -29,7 +31,11 @@ impl Roles {
         let observers = sorted(observers.map(|it| peer_of(it.store)).collect());
         let mut joining = sorted(conf.learners);
         joining.retain(|id| observers.binary_search(id).is_err());
+        let joined = conf.voters.iter().chain(&observers);
         Self {
+            at_primary_site: joined
+                .filter(|id| !members.is_standby(store_of(**id)))
+                .count(),
             voters: sorted(conf.voters),
             outgoing: sorted(conf.voters_outgoing),
             observers,

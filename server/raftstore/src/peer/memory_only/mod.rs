@@ -184,6 +184,8 @@ impl Peer {
         let may_omit = self.config.memory_only
             && status.is_on
             && !is_keyless_root
+            // A promotion starts from the disk.
+            && !self.is_standby(self.config.peer.get())
             && !self.storage().lacks_keys()
             && !shared.must_save()
             && !self.is_below_floor()

@@ -22,10 +22,11 @@ impl Peer {
     pub(super) fn tend_memory_snapshot(&mut self, shared: &MemoryOnly, is_on: bool) {
         let requested = self.requested_by_witnesses().filter(|_| is_on);
         shared.set_stops_writers(self.stops_writers());
+        let is_needed = (self.members.at_site(false)).any(|it| self.is_witness(it.store.get()));
         let (storage, applied) = (self.raft.storage_mut(), self.applied);
         storage.send_from_memory(is_on);
         let state = &mut self.memory_only;
-        state.holds_writers = requested.is_some() && shared.is_outrun();
+        state.holds_writers = requested.is_some() && shared.is_outrun() && is_needed;
         state.wakes_worker |= shared.order_snapshot(|source| {
             let offered = requested.map(|index| storage.offer_from_memory(source, index));
             if offered.is_none() {

@@ -156,7 +156,7 @@ impl Dataset {
                 },
                 is_oversized: counted_bytes > most_bytes.max(limits.data_bytes()),
                 is_evictable: (measured.expire_at_ms.is_some() || !limits.policy.is_volatile())
-                    && !self.changes.is_stream(db, key),
+                    && !self.is_spared(self.physical(db), key),
             });
             true
         });

@@ -15,6 +15,7 @@
 //! | `i` | IndexDefinitions; absent without any |
 //! | `v` WordChange | nothing; the name has one word of a dictionary or of a group of synonyms |
 //! | `x` db:u8 digest | a key with its labels: see [`crate::dataset::memory::labels`] |
+//! | `y` db:u8 digest | a blessed key: see [`crate::dataset::memory::blessed`] |
 //! | `c` | ClusterSettings; absent until the first change |
 //! | `m` | ShardState; absent in a cluster that never was sharded |
 //! | `t` | CommitRecord; absent until the first cross-Region transaction |
@@ -40,6 +41,7 @@ use crate::dataset::catalog::users::USERS;
 use crate::dataset::catalog::vocabulary::WORD;
 use crate::dataset::checkpoint::cleanup;
 use crate::dataset::checkpoint::uploads;
+use crate::dataset::memory::blessed::BLESSED;
 use crate::dataset::memory::labels::LABELS;
 use crate::dataset::watch::RecentChanges;
 use crate::dataset::watch::pins::Pins;
@@ -108,6 +110,7 @@ pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
         dataset.cleaning.note(dead);
         let db = (PhysicalDb(number), database.flushed_at);
         database.labels.take_changed(&dataset.hasher, db, &mut put);
+        database.blessed.take_changed(&dataset.hasher, db, &mut put);
         for (chunk, counts) in is_full
             .then(|| database.counts.take_changed())
             .into_iter()
@@ -196,6 +199,11 @@ pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
                         format!("database {db}, chunk {chunk}: {value:02x?}"),
                     )
                 })?,
+            Some(&[BLESSED, db, ..]) if db < ALL_DB_COUNT => {
+                let database = dataset.databases.of_mut(PhysicalDb(db));
+                let loaded = (database.blessed).load(&dataset.hasher, database.flushed_at, &value);
+                loaded.ok_or_else(|| Error::corrupt("blessed key", format!("key {key:02x?}")))?;
+            }
             Some([WORD, name @ ..]) if dataset.catalog.vocabulary.load(name).is_some() => {}
             Some(note) if dataset.cleaning.load(note).is_some() => {}
             _ => {

@@ -7,6 +7,7 @@ use storage::ids::{LogIndex, SLOT_COUNT};
 use storage::level::{BACKLOGS, Level};
 
 use super::access::Access;
+use super::blessed::BlessedKeys;
 use super::capture::CaptureLinks;
 use super::collection;
 use super::counts::SlotCounts;
@@ -39,6 +40,8 @@ pub(crate) struct Database {
     pub(crate) field_expiry: ExpiryIndex,
     /// All keys that have labels, in memory or not.
     pub(crate) labels: LabelIndex,
+    /// All keys that are never evicted, in memory or not.
+    pub(crate) blessed: BlessedKeys,
     /// The index of the last flush. Records on disk that were written before it count as deleted.
     pub(crate) flushed_at: LogIndex,
     /// Flat values and ordinary collections from this cursor on get no records: see [`crate::dataset::checkpoint::fill`].
@@ -131,6 +134,7 @@ impl Database {
             + self.expiry.memory_bytes()
             + self.field_expiry.memory_bytes()
             + self.labels.memory_bytes()
+            + self.blessed.memory_bytes()
     }
 
     /// Adds an entry whose key is not in memory. The caller updates the key counts.
@@ -285,6 +289,7 @@ impl Database {
         self.counts.subtract(record_key.position.slot);
         if let Some(key) = record_key.of_key {
             self.labels.forget(record_key.position, key);
+            self.blessed.forget(record_key.position, key);
         }
         self.count_expiring(expire_at_ms, None);
         match !has_element_records && self.omits(record_key.position) {
@@ -608,6 +613,7 @@ impl Database {
             _entries: std::mem::take(&mut self.discarded),
             _indexes: Indexes::default(),
             _labels: std::mem::take(&mut self.labels),
+            _blessed: std::mem::take(&mut self.blessed),
         }
     }
 }
@@ -657,6 +663,7 @@ pub struct Garbage {
     _entries: Vec<Entry>,
     _indexes: Indexes,
     _labels: LabelIndex,
+    _blessed: BlessedKeys,
 }
 
 impl Garbage {

@@ -299,7 +299,15 @@ impl Dataset {
     /// Whether a key is never evicted. A change stream would take its groups and its undelivered records along.
     pub(crate) fn is_spared(&self, db: PhysicalDb, key: &[u8]) -> bool {
         let is_stream = |db| self.changes.is_stream(db, key);
-        self.changes.has_rules() && self.databases.logical(db).is_some_and(is_stream)
+        self.is_blessed(db, key)
+            || (self.changes.has_rules() && self.databases.logical(db).is_some_and(is_stream))
+    }
+
+    /// Whether BLESS protects a key. It may have expired.
+    #[inline]
+    pub(crate) fn is_blessed(&self, db: PhysicalDb, key: &[u8]) -> bool {
+        let blessed = &self.database(db).blessed;
+        !blessed.is_unused() && blessed.has(self.hasher.position(key), key)
     }
 
     /// The number of keys in memory that have an expiry.

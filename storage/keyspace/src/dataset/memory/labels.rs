@@ -18,6 +18,7 @@ use storage::ids::{ALL_DB_COUNT, DB_COUNT, DbIndex, LogIndex};
 use storage::{Error, Result, keys};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::blessed::BLESSED;
 use crate::dataset::Dataset;
 use crate::dataset::format::position::Position;
 use crate::dataset::format::record::{PhysicalDb, put_varint, take_varint};
@@ -168,10 +169,10 @@ impl LabelIndex {
     }
 }
 
-/// The database of a record of the index, and its last flush at that time. `None` for any other record.
+/// The database of a record of the index or of a blessed key, and its last flush at that time. `None` for any other record.
 pub(crate) fn written_after(key: &[u8], mut value: &[u8]) -> Option<(PhysicalDb, LogIndex)> {
     match *keys::name_of_system_record(key)? {
-        [LABELS, db, ..] if db < ALL_DB_COUNT => {
+        [LABELS | BLESSED, db, ..] if db < ALL_DB_COUNT => {
             Some((PhysicalDb(db), LogIndex(take_varint(&mut value)?)))
         }
         _ => None,

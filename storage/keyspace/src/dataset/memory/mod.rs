@@ -1,6 +1,7 @@
 //! The keys that are in memory.
 
 pub(super) mod access;
+pub(super) mod blessed;
 pub(super) mod capture;
 pub(super) mod collection;
 pub(super) mod counts;

@@ -3,6 +3,7 @@
 //! Databases are the logical ones, and the write index is 0. Each large collection gets a new incarnation, because those of two Regions
 //! may be equal.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -23,6 +24,7 @@ use crate::dataset::format::record::{
     self, ELEMENTS_PREFIX_BYTES, ElementPlace, Incarnation, LONG_KEY_BYTES, ParsedKey, PhysicalDb,
     RecordHeader, RecordKey,
 };
+use crate::dataset::memory::blessed::HeldBlessings;
 use crate::dataset::memory::collection::payload_head;
 use crate::dataset::sharded::export::{self, KnownKeys};
 use crate::types::KeyHasher;
@@ -43,12 +45,15 @@ pub(crate) struct HeldRecords {
     /// Follows the changes of each large collection from its first read on.
     departures: Arc<Mutex<Departures>>,
     seen: Mutex<Seen>,
+    pub(super) blessings: HeldBlessings,
 }
 
 /// What was read so far.
 #[derive(Default)]
 struct Seen {
     keys: KnownKeys,
+    /// A key that is read again must not get back a blessing that has ended.
+    blessed: BTreeSet<(PhysicalDb, Bytes)>,
     /// The key and the private place of each large collection, by half of its incarnation.
     collections: Vec<(Bytes, ElementPlace)>,
 }
@@ -64,6 +69,7 @@ impl HeldRecords {
             hasher,
             departures: Arc::clone(departures),
             seen: Mutex::default(),
+            blessings: HeldBlessings::default(),
         }
     }
 
@@ -87,6 +93,9 @@ impl HeldRecords {
             key,
         };
         let at = record_key.position;
+        if moved.is_blessed && self.seen.lock().blessed.insert((db, key.clone())) {
+            self.blessings.lock().insert((db, key[..].into()));
+        }
         if key.len() >= LONG_KEY_BYTES {
             let long_keys = &mut self.seen.lock().keys.long_keys;
             long_keys.entry((db, at)).or_default().insert(key.to_vec());
@@ -109,7 +118,9 @@ impl HeldRecords {
         db: PhysicalDb,
         key: &Bytes,
     ) -> ElementPlace {
-        let Seen { keys, collections } = &mut *self.seen.lock();
+        let Seen {
+            keys, collections, ..
+        } = &mut *self.seen.lock();
         *keys.places.entry(record_key.to_vec()).or_insert_with(|| {
             let place = ElementPlace {
                 slot: record_key.position.slot,

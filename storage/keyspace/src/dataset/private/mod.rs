@@ -152,6 +152,9 @@ impl PrivateDataset {
             &departures,
         ));
         dataset.engine = Arc::clone(&held) as Arc<dyn Reader>;
+        for db in (0..DB_COUNT).map(PhysicalDb) {
+            dataset.database_mut(db).blessed.held = Some((db, Arc::clone(&held.blessings)));
+        }
         dataset.note_departures(Some(&departures));
         dataset.observers.record_events(true);
         dataset.observers.record_fields(true);

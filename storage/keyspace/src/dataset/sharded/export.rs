@@ -509,6 +509,7 @@ pub(crate) fn named(dataset: &Dataset, db: PhysicalDb, key: &[u8]) -> MovedKey {
     MovedKey {
         db: logical.map_or(0, |db| db.get().into()),
         key: Bytes::copy_from_slice(key),
+        is_blessed: dataset.is_blessed(db, key),
         ..MovedKey::default()
     }
 }

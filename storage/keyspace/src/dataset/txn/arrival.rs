@@ -63,6 +63,7 @@ impl Txn<'_> {
         let Some(payload) = &moved.payload else {
             return Ok(());
         };
+        self.note_blessing(db, key, moved.is_blessed);
         let (kind, encoding) = type_of(moved)?;
         let expire_at_ms = moved.expire_at_ms;
         if moved.goes_on {

@@ -78,8 +78,8 @@ impl Txn<'_> {
         if victim.needs_expiry && self.level() >= VOLATILE_VICTIMS && !self.has_expiry(key)? {
             return Ok(false);
         }
-        // The rule may be newer than the leader's choice.
-        if self.dataset.changes.is_stream(self.db, key) {
+        // The protection may be newer than the leader's choice.
+        if self.dataset.is_spared(db, key) {
             return Ok(false);
         }
         let (at, keys_before) = (self.position(key), self.dataset.database(db).counts.total());

@@ -82,7 +82,9 @@ impl Txn<'_> {
         if let Some(savepoint) = &mut self.savepoint
             && savepoint.databases.iter().all(|it| it.db != db)
         {
-            let set = &mut self.dataset.database_mut(db).write_set;
+            let database = self.dataset.database_mut(db);
+            database.blessed.set_savepoint();
+            let set = &mut database.write_set;
             set.undo.is_on = true;
             savepoint.databases.push(SavedDatabase {
                 db,
@@ -116,6 +118,7 @@ impl Txn<'_> {
             let database = self.dataset.database_mut(saved.db);
             database.write_set.undo.end();
             database.kept.clear();
+            database.blessed.release_savepoint();
             if let Some(flushed) = saved.flushed {
                 self.dataset.databases.discard(*flushed);
             }
@@ -143,6 +146,7 @@ impl Txn<'_> {
         }
         for saved in savepoint.databases {
             self.roll_back_in(saved.db, *saved.copies.unwrap_or_default())?;
+            self.dataset.database_mut(saved.db).blessed.roll_back();
         }
         self.dataset.watches.drop_deferred();
         // The expired keys that were removed are back.

@@ -98,6 +98,7 @@ impl Txn<'_> {
             .write_flat(&record_key, key, parts, self.index, is_new);
         self.note_change(db, at, key, Happened::Written);
         if is_expired(old_expire, expiry_ms) {
+            self.note_blessing(db, key, false);
             self.note_expired(db, key);
         }
         Ok(())

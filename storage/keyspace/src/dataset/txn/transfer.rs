@@ -106,7 +106,7 @@ impl Txn<'_> {
             return Ok(false);
         };
         if from != to {
-            let to = self.clear(self.db, to)?;
+            let to = self.clear(from, self.db, to)?;
             self.transfer(from, residence, to);
         }
         Ok(true)
@@ -123,7 +123,7 @@ impl Txn<'_> {
         if !replaces && self.in_database(to_db, |txn| txn.residence(key))?.is_some() {
             return Ok(false);
         }
-        let to = self.clear(to_db, key)?;
+        let to = self.clear(key, to_db, key)?;
         self.transfer(key, residence, to);
         Ok(true)
     }
@@ -135,7 +135,7 @@ impl Txn<'_> {
             return Ok(false);
         };
         if from != to || to_db != self.db {
-            let to = self.clear(to_db, to)?;
+            let to = self.clear(from, to_db, to)?;
             match residence {
                 Residence::Memory => self.copy_from_memory(from, to),
                 Residence::Disk(outline) => self.copy_outline(outline, to),
@@ -154,7 +154,8 @@ impl Txn<'_> {
     ) -> Result<bool> {
         let (db, at) = (self.physical, self.position(key));
         self.write_back_now();
-        let existed = self.erase_if_there(at, key)?;
+        let existed =
+            self.keeping_blessing(key, entry.is_some(), |it| it.erase_if_there(at, key))?;
         // Removing a hash may have deferred a write of its record.
         self.write_back_now();
         let Some(entry) = entry else {
@@ -199,14 +200,21 @@ impl Txn<'_> {
         result
     }
 
-    /// Deletes the old value of a destination, and brings the records of the source up to date.
-    fn clear<'k>(&mut self, db: DbIndex, key: &'k [u8]) -> Result<TransferDestination<'k>> {
+    /// Deletes the old value of a destination, gives it the blessing of the source `from`, and brings the source's records up to date.
+    fn clear<'k>(
+        &mut self,
+        from: &[u8],
+        db: DbIndex,
+        key: &'k [u8],
+    ) -> Result<TransferDestination<'k>> {
         self.write_back_now();
         self.in_database(db, |txn| txn.remove(key))?;
         // Removing a hash may have deferred a write of its record.
         self.write_back_now();
+        let db = self.dataset.physical(db);
+        self.note_blessing(db, key, self.is_blessed(from));
         Ok(TransferDestination {
-            db: self.dataset.physical(db),
+            db,
             at: self.position(key),
             key,
         })

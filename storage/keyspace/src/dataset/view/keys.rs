@@ -77,6 +77,43 @@ impl<'a> View<'a> {
         Ok((0, keys))
     }
 
+    /// Whether BLESS protects a key that this view has found.
+    pub fn is_blessed(&self, key: &[u8]) -> bool {
+        self.dataset.is_blessed(self.physical, key)
+    }
+
+    /// The number of blessed keys.
+    pub fn blessed_len(&self) -> usize {
+        self.dataset.database(self.physical).blessed.len()
+    }
+
+    /// Like [`Self::scan`], for the blessed keys.
+    pub fn scan_blessed(&self, cursor: u64, count: usize) -> Result<(u64, Vec<Cow<'a, [u8]>>)> {
+        let blessed = &self.dataset.database(self.physical).blessed;
+        if blessed.held.is_some() {
+            // A private data set learns of a blessing only when it reads the key.
+            let (next, found) = self.scan(cursor, count)?;
+            let keys = found.into_iter().map(|it| it.key);
+            return Ok((next, keys.filter(|key| self.is_blessed(key)).collect()));
+        }
+        let all = Position::from_cursor(cursor).map(|start| blessed.starting_at(start));
+        let owned = all
+            .into_iter()
+            .flatten()
+            .filter(|(at, _)| self.dataset.owns(at.slot));
+        let (mut keys, mut last) = (Vec::new(), None);
+        for (visited, (at, key)) in owned.enumerate() {
+            if last.replace(at) != Some(at) && visited >= count {
+                return Ok((at.cursor(), keys));
+            }
+            if self.head(key)?.is_some() {
+                keys.push(Cow::Borrowed(&**key));
+            }
+            self.forget_lookups();
+        }
+        Ok((0, keys))
+    }
+
     /// Gives `visit` every key in the order of [`Self::scan`]. Its value may lack its elements or its string.
     pub fn for_each_key(&self, mut visit: impl FnMut(&[u8], &Object<'a>)) -> Result<()> {
         let shared = SharedScan::default();

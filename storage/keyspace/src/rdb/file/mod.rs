@@ -64,6 +64,7 @@ const AS_COMMANDS: &str = "Have that server write commands instead (CONFIG SET a
                            its appendonlydir";
 
 /// Of Redis only.
+const BLESSED: u8 = 241;
 const HASH_TEMPLATE: u8 = 242;
 const KEY_METADATA: u8 = 243;
 /// Of Valkey only.

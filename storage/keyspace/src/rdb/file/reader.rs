@@ -15,7 +15,7 @@ use crate::rdb::{
     Dialect, FUTURE_VERSION_MAX, NewerFeature, OF_REDIS_8_12, PayloadError, VERSION_MAX, Value,
     backlen, compact, finish, is_future, is_of_redis_8_12,
 };
-use crate::types::codec::{self, VALKEY_VERSION, module, string};
+use crate::types::codec::{self, VALKEY_VERSION, WITH_BITMAPS, module, string};
 use crate::types::stream::rdb as stream;
 use crate::types::{Kind, ModuleType, read_valkey_hash};
 
@@ -66,6 +66,8 @@ pub struct FileKey {
     pub idle_seconds: Option<u64>,
     /// How often it was used, as Redis's LFU counts, if the file has that.
     pub frequency: Option<u8>,
+    /// BLESS protects it from eviction.
+    pub is_blessed: bool,
     /// No slice of this key came before.
     pub is_first: bool,
     /// No slice of this key follows.
@@ -95,6 +97,7 @@ impl FileKey {
             expire_at_ms: object.expire_at_ms(),
             idle_seconds: None,
             frequency: None,
+            is_blessed: false,
             is_first: true,
             is_last: true,
             version,
@@ -272,6 +275,10 @@ impl<R: BufRead> FileReader<R> {
                     facts.frequency = Some(self.source.byte()?);
                     continue;
                 }
+                super::BLESSED if (WITH_BITMAPS..VALKEY_VERSION).contains(&self.version) => {
+                    facts.is_blessed = true;
+                    continue;
+                }
                 super::SELECT_DB => {
                     self.db = self.source.number()?;
                     continue;
@@ -312,11 +319,6 @@ impl<R: BufRead> FileReader<R> {
                 }
                 codec::MODULE => self.module_key(facts)?,
                 kind => match NewerFeature::of_code(self.version, kind) {
-                    // The error names the key, which comes later.
-                    Some(NewerFeature::Bless) => {
-                        facts.is_blessed = true;
-                        continue;
-                    }
                     Some(feature) => return Err(self.newer(feature)),
                     None if self.knows(kind) => self.key_part(kind, facts)?,
                     None => return Err(self.unknown(kind)),
@@ -430,8 +432,7 @@ impl<R: BufRead> FileReader<R> {
         facts: KeyFacts,
         value: layout::Encoded,
     ) -> Result<FilePart, FileError> {
-        let of_value = NewerFeature::of_value(self.version, &value.0);
-        if let Some(feature) = of_value.or(facts.is_blessed.then_some(NewerFeature::Bless)) {
+        if let Some(feature) = NewerFeature::of_value(self.version, &value.0) {
             return Err(FileError::Newer { key, feature });
         }
         let key = FileKey {
@@ -440,6 +441,7 @@ impl<R: BufRead> FileReader<R> {
             expire_at_ms: facts.expire_at_ms,
             idle_seconds: facts.idle_seconds,
             frequency: facts.frequency,
+            is_blessed: facts.is_blessed,
             is_first: true,
             is_last: true,
             version: if self.is_of_valkey {

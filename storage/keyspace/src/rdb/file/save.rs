@@ -119,6 +119,9 @@ fn save_keys<W: Write + Seek>(
             saved.expired += 1;
             return ControlFlow::Continue(());
         };
+        if view.is_blessed(key) {
+            writer.blessing();
+        }
         if let Err(error) = writer.key(key, object) {
             failure = Some(error);
             return ControlFlow::Break(());

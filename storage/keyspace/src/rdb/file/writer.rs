@@ -7,7 +7,7 @@ use crc::{Digest, Table};
 use crate::dataset::Object;
 use crate::rdb::{CRC64, Dialect};
 use crate::skew::ClockSkew;
-use crate::types::codec::{Buffered, COMMON, VALKEY_VERSION, string};
+use crate::types::codec::{Buffered, COMMON, VALKEY_VERSION, WITH_EXPIRING_MEMBERS, string};
 use crate::types::{Kind, SetRef};
 
 /// Writes a file. Its RDB version is known only at the end, so the head is rewritten then.
@@ -17,6 +17,8 @@ pub struct FileWriter<W> {
     buffer: Vec<u8>,
     skew: ClockSkew,
     dialect: Dialect,
+    /// The next key is blessed.
+    is_blessed: bool,
 }
 
 /// The output after the head.
@@ -55,6 +57,7 @@ impl<W: Write + Seek> FileWriter<W> {
             buffer: Vec::new(),
             skew: ClockSkew::default(),
             dialect,
+            is_blessed: false,
         })
     }
 
@@ -88,6 +91,14 @@ impl<W: Write + Seek> FileWriter<W> {
         self.put()
     }
 
+    /// Marks the next key as blessed. Valkey has no such keys.
+    pub fn blessing(&mut self) {
+        if self.dialect == Dialect::Redis {
+            self.is_blessed = true;
+            self.version = self.version.max(WITH_EXPIRING_MEMBERS);
+        }
+    }
+
     /// A key. Its value is written as it is encoded. Fails if the dialect has no encoding for its type, or if its elements were too large to be read.
     pub fn key(&mut self, key: &[u8], object: &Object<'_>) -> io::Result<()> {
         if (self.dialect, object.kind()) == (Dialect::Valkey, Kind::Array) {
@@ -116,6 +127,9 @@ impl<W: Write + Seek> FileWriter<W> {
             self.buffer
                 .extend_from_slice(&self.skew.unix_ms(at_ms).to_le_bytes());
             self.put()?;
+        }
+        if std::mem::take(&mut self.is_blessed) {
+            self.body.put(&[super::BLESSED])?;
         }
         let (body, mut unwritten_key, mut written) = (&mut self.body, Some(key), Ok(()));
         let mut drain = |bytes: &[u8]| {

@@ -1,4 +1,5 @@
-//! RAFT.RECOVER: a majority is lost for good, and this node goes on alone. If only one Region has lost its majority, see [`region`].
+//! RAFT.RECOVER: a majority is lost for good, and this node goes on alone. If only one Region has lost its majority, see [`region`]. On a
+//! standby node, it promotes the whole site ([`promote`]).
 
 mod loss;
 mod region;
@@ -20,15 +21,17 @@ use storage::shard::survivor;
 use super::super::answer::{self, encode};
 use super::{ReplyFormat, text_reply};
 use crate::cluster::next_start::{self, NextStart};
+use crate::standby::promote;
 
 /// The word that confirms a recovery.
 const WORD: &str = "LOSE-WRITES";
 
-/// RAFT.RECOVER [REGION id] [LOSE-WRITES [SECRET secret] | TEXT]. Without LOSE-WRITES, it only describes what would be lost.
+/// RAFT.RECOVER [REGION id | ALONE] [LOSE-WRITES [SECRET secret] | TEXT]. Without LOSE-WRITES, it only describes what would be lost.
 pub(super) async fn recover(call: AdminCall) -> CommandResult<BytesMut> {
     let slices = call.slices();
     let mut args = Args::new(&slices);
     let region = args.flag("REGION").then(|| args.int()).transpose()?;
+    let is_alone = region.is_none() && args.flag("ALONE");
     let form = ReplyFormat::asked(&mut args);
     let word = (!args.is_empty()).then(|| args.bytes()).transpose()?;
     let secret = args.flag("SECRET").then(|| args.bytes()).transpose()?;
@@ -43,6 +46,9 @@ pub(super) async fn recover(call: AdminCall) -> CommandResult<BytesMut> {
     let dry_run = word.is_none().then_some(form);
     match region {
         Some(id) => recover_region(&call, RegionId(id.try_into().unwrap_or(0)), dry_run).await,
+        None if !is_alone && promote::applies(&call.shared) => {
+            promote_site(&call, dry_run, secret).await
+        }
         None => recover_alone(&call, dry_run, secret).await,
     }
 }
@@ -63,6 +69,31 @@ async fn recover_region(
     encode(call, |out| out.simple(&format!("OK {done}")))
 }
 
+/// Promotes this node's site. With `dry_run`, it only describes the effect.
+async fn promote_site(
+    call: &AdminCall,
+    dry_run: Option<ReplyFormat>,
+    secret: Option<&[u8]>,
+) -> CommandResult<BytesMut> {
+    let refusal = |why| CommandError::reply(format!("ERR {why}"));
+    if let Some(form) = dry_run {
+        return text_reply(
+            call,
+            form,
+            &promote::dry_run(&call.shared).await.map_err(refusal)?,
+        );
+    }
+    check_secret(call, secret)?;
+    tracing::warn!(
+        "RAFT.RECOVER by client {}: this site is promoted",
+        call.client_id
+    );
+    let moment = promote::carry_out(&call.shared).await.map_err(refusal)?;
+    encode(call, |out| {
+        out.simple(&format!("OK the site restarts with the data of {moment}"))
+    })
+}
+
 /// Restarts this node as a single-node cluster. With `dry_run`, it only describes the effect.
 async fn recover_alone(
     call: &AdminCall,
@@ -75,7 +106,12 @@ async fn recover_alone(
     let checked = tokio::task::spawn_blocking(move || check_regions(&regions, own)).await;
     let of_regions = checked.map_err(|error| CommandError::reply(format!("ERR {error}")))??;
     if let Some(form) = dry_run {
-        return text_reply(call, form, &(of_root.text(&status) + &of_regions));
+        let alone = if promote::applies(&call.shared) {
+            "ALONE "
+        } else {
+            ""
+        };
+        return text_reply(call, form, &(of_root.text(&status, alone) + &of_regions));
     }
     check_secret(call, secret)?;
     tracing::warn!(
@@ -220,7 +256,7 @@ impl RecoveryPlan {
         })
     }
 
-    fn text(&self, status: &Status) -> String {
+    fn text(&self, status: &Status, alone: &str) -> String {
         let others = list(&self.others);
         format!(
             "{} of {} voters answer: without a majority nothing can be written, and nothing is lost yet.\n\
@@ -232,7 +268,7 @@ impl RecoveryPlan {
              - Ask every node that still runs: the one with the greatest term, then the greatest index, loses least.\n\
              - Make sure that none of the nodes {others} ever starts again with its present data: it would not know about the \
              recovery.\n\
-             Then: RAFT.RECOVER {} SECRET and the cluster secret. This node restarts as a cluster with a new id; let others join it with empty directories \
+             Then: RAFT.RECOVER {alone}{} SECRET and the cluster secret. This node restarts as a cluster with a new id; let others join it with empty directories \
              (--join).\n",
             self.answering,
             self.voters,

@@ -212,6 +212,7 @@ fn replica_moves(map: &Map) -> Vec<String> {
                 from,
                 to,
                 reason: replica.reason,
+                ..MoveReplica::default()
             }) + ".",
         )
     };

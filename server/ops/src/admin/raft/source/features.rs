@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use keyspace::rdb::NewerFeature;
 use resp::Frame;
+use storage::proto::store::JsonModule;
 
 use super::Check;
 use super::connection::{Info, SourceResult};
@@ -41,13 +42,12 @@ pub(super) fn features(check: &mut Check<'_>) -> SourceResult<()> {
         compact_hashes(check, &info);
     }
     if is_redis(&info, REDIS_8_12) || is_at_least(&info, "valkey_version", VALKEY_9_2) {
-        let mut evidence = Evidence::new();
+        let mut evidence = of_keys(check);
         // A query that the source refuses must not hide what the others have found.
         let asked = [
-            of_keys(check, &info, &mut evidence),
             of_commands(check, &mut evidence),
             match is_redis(&info, REDIS_8_12) {
-                true => of_settings(check, &mut evidence),
+                true => json_paths(check),
                 false => Ok(()),
             },
         ];
@@ -71,26 +71,18 @@ fn compact_hashes(check: &mut Check<'_>, info: &Info) {
     );
 }
 
-fn of_keys(check: &Check<'_>, info: &Info, evidence: &mut Evidence) -> SourceResult<()> {
-    for (feature, keys) in &check.newer_keys {
-        let found = format!("keys in the sample ({keys})");
-        evidence.entry(*feature).or_default().push(found);
-    }
-    if is_redis(info, REDIS_8_12)
-        && let keys @ 1.. = info.number("blessed_keys")?
-    {
-        let found = format!("keys ({keys})");
-        evidence.entry(NewerFeature::Bless).or_default().push(found);
-    }
-    Ok(())
+fn of_keys(check: &Check<'_>) -> Evidence {
+    let found = check.newer_keys.iter();
+    found
+        .map(|(feature, keys)| (*feature, vec![format!("keys in the sample ({keys})")]))
+        .collect()
 }
 
 fn of_commands(check: &mut Check<'_>, evidence: &mut Evidence) -> SourceResult<()> {
     for (name, calls) in statistics(&mut check.source)? {
         let words: Vec<_> = name.split('|').map(str::as_bytes).collect();
-        // INFO counts the blessed keys exactly, and the command that clears a key is in the statistics too.
-        let feature = NewerFeature::of_command(&words).filter(|it| *it != NewerFeature::Bless);
-        if let Some(feature) = feature.filter(|_| calls.all > calls.failed) {
+        if let Some(feature) = NewerFeature::of_command(&words).filter(|_| calls.all > calls.failed)
+        {
             let found = format!("{} ({})", title(&name), calls.all);
             evidence.entry(feature).or_default().push(found);
         }
@@ -98,12 +90,22 @@ fn of_commands(check: &mut Check<'_>, evidence: &mut Evidence) -> SourceResult<(
     Ok(())
 }
 
-/// With this setting, ordinary writes use a newer feature.
-fn of_settings(check: &mut Check<'_>, evidence: &mut Evidence) -> SourceResult<()> {
-    let name = NewerFeature::JSON_PATH_CREATION;
+/// Programs that rely on this setting would write nothing here without it.
+fn json_paths(check: &mut Check<'_>) -> SourceResult<()> {
+    let name = JsonModule::PATH_CREATION;
+    let is_on_here = check
+        .shared
+        .store
+        .config
+        .snapshot()
+        .limits
+        .creates_json_paths;
     let reply = check.source.list(&["CONFIG", "GET", name])?;
-    if reply.get(1).and_then(Frame::as_str) == Some("yes") {
-        evidence.insert(NewerFeature::JsonPathCreation, vec![format!("{name} yes")]);
+    if reply.get(1).and_then(Frame::as_str) == Some("yes") && !is_on_here {
+        check.report.obstacle(
+            format!("the source has {name} yes, and this node has not"),
+            format!("Set {name} yes on all nodes here."),
+        );
     }
     Ok(())
 }
