@@ -34,7 +34,7 @@ DEPTH = 100
 LOOK_EVERY = 200
 
 # The number of nodes, and the eviction policy.
-SETUPS = {"One node, LRU": (1, "allkeys-lru"), "Four nodes with partial replication, LFU": (4, "allkeys-lfu")}
+SETUPS = {"One node, LRU": (1, "allkeys-lru"), "Four nodes with replica placement, LFU": (4, "allkeys-lfu")}
 
 
 @dataclass(frozen=True)

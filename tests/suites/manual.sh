@@ -8,6 +8,7 @@ need redis-cli redis-tools
 need redis-server redis-server
 need openssl openssl
 need haproxy haproxy
+need curl curl
 need ss iproute2
 need unshare util-linux
 need useradd passwd

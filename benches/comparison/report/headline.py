@@ -3,54 +3,37 @@
 from dataclasses import dataclass
 from statistics import median
 
-from ..beyond_memory import VALUE_BYTES as LARGE_VALUE_BYTES
-from ..data import VALUE_BYTES
 from ..failover import CUT, KILL
-from ..redis_benchmark import CLIENTS
 from ..sentinel import DOWN_AFTER_MS
 from ..tables import NOTHING, divide, mean_ratio
 from ..turns import DEPTHS
 from .blocks import command_of, depth_of, fastest_rival, hardware, product, table
 from .samples import Build, Measured, Run
 
-CHART_LINK = "![Throughput, lost writes and failover time of TinyKV compared with other servers](docs/performance.svg)"
+# The parts that README's table shows, and those that the chart shows.
+HEADLINE_PARTS = ("latency", "failover")
+CHART_PARTS = ("one-node", "three-nodes", "same-promise", "placed", "beyond-memory", "failover")
 
-INTRODUCTION = [
-    "Every server fsyncs each write before it replies. A ratio is TinyKV's result divided by the result of the other server, the baseline.",
-    "Higher is better for throughput, and lower is better for latency. A pipeline depth of 1 means no pipelining.",
-    'The "worst" or "worse" command is the command with the lowest throughput ratio.',
+HEAD = [
+    "Three servers",
+    "SET p50 (ms)",
+    "SET p99 (ms)",
+    "Failover after a kill (s)",
+    "Failover after a partition (s)",
+    "Acknowledged writes lost in the partitions",
 ]
-
-# The parts that the headline and the chart show.
-HEADLINE_PARTS = ("one-node", "three-nodes", "same-promise", "placed", "beyond-memory", "failover")
-
-HEAD = ["Comparison", "Command", "Pipeline depth", "TinyKV (requests/s)", "Baseline (requests/s)", "Throughput ratio", "p99 latency ratio"]
-
-# TinyKV's median, and the baseline's.
-Medians = tuple[float, float]
 
 
 @dataclass(frozen=True)
 class Result:
-    """TinyKV and a baseline at one pipeline depth. A mean of several commands has only ratios."""
+    """TinyKV and a baseline at one pipeline depth."""
 
     throughput_ratio: float
-    rps: Medians | None = None
-    p99_ratio: float | None = None
-    p99_ms: Medians | None = None
     # The command, if the row's label does not name it.
     command: str = ""
 
     def __str__(self) -> str:
         return f"{self.throughput_ratio:.2f} ({self.command})" if self.command else f"{self.throughput_ratio:.2f}"
-
-    def cells(self) -> list[str]:
-        """The columns of HEAD from TinyKV's throughput on."""
-        rps = [f"{each:,.0f}" for each in self.rps] if self.rps else [NOTHING, NOTHING]
-        p99 = "not measured" if self.p99_ratio is None else f"{self.p99_ratio:.2f}"
-        if self.p99_ms:
-            p99 += f" ({self.p99_ms[0]:.2f} ms vs {self.p99_ms[1]:.2f} ms)"
-        return [*rps, f"{self.throughput_ratio:.2f}", p99]
 
 
 @dataclass(frozen=True)
@@ -83,34 +66,24 @@ def speeds(run: Run) -> list[Speed]:
         Speed("1 node", "Redis", f"mean of {count} commands", [_mean(one, depth) for depth in DEPTHS]),
         Speed("1 node", "Redis", f"worst of {count} commands", _worst(one)),
         Speed("3 nodes", "Redis with 2 asynchronous replicas", worse, _worst(run["three-nodes"])),
-        Speed("3 nodes", "Redis waiting for a replica's fsync (WAITAOF)", "SET", [Result(divide(*rps), rps) for rps in pairs]),
+        Speed("3 nodes", "Redis waiting for a replica's fsync (WAITAOF)", "SET", [Result(divide(*rps)) for rps in pairs]),
         Speed("6 nodes, 3 replicas per shard", "Redis Cluster with asynchronous replicas", worse, _worst(run["placed"])),
         Speed("1 node, data larger than memory", "Kvrocks", worse, _worst(run["beyond-memory"])),
     ]
 
 
-def _ratios_at(part: Measured, field: str, depth: int) -> dict[str, float]:
-    return {row: value for row, value in part.ratios(field).items() if depth_of(row) == depth}
+def _ratios_at(part: Measured, depth: int) -> dict[str, float]:
+    return {row: value for row, value in part.ratios("rps").items() if depth_of(row) == depth}
 
 
 def _mean(part: Measured, depth: int) -> Result:
-    throughput, p99 = (mean_ratio(list(_ratios_at(part, field, depth).values())) for field in ("rps", "p99_ms"))
-    return Result(throughput, p99_ratio=p99)
+    return Result(mean_ratio(list(_ratios_at(part, depth).values())))
 
 
 def _worst(part: Measured) -> list[Result]:
     """For each of DEPTHS, the command with the lowest throughput ratio."""
-    results = []
-    for depth in DEPTHS:
-        throughput, row = min((value, name) for name, value in _ratios_at(part, "rps", depth).items())
-        rps, p99_ms = _medians(part, "rps", row), _medians(part, "p99_ms", row)
-        results.append(Result(throughput, rps, divide(*p99_ms), p99_ms, command_of(row)))
-    return results
-
-
-def _medians(part: Measured, field: str, row: str) -> Medians:
-    figures = part.figures(field)[row]
-    return median(figures[part.tinykv]), median(figures[part.rivals[0]])
+    lowest = (min((value, row) for row, value in _ratios_at(part, depth).items()) for depth in DEPTHS)
+    return [Result(throughput, command_of(row)) for throughput, row in lowest]
 
 
 def failovers(part: Measured) -> list[Failover]:
@@ -135,58 +108,33 @@ def origin(run: Run) -> list[str]:
 
 
 def headline(run: Run) -> list[str]:
-    """The lines of README's block."""
-    rows = []
-    for speed in speeds(run):
-        for depth, result in zip(DEPTHS, speed.results, strict=True):
-            command = f"{result.command} ({speed.commands})" if result.command else speed.commands
-            rows.append([f"{speed.setup} vs {speed.baseline}", command, str(depth), *result.cells()])
-    lines = [CHART_LINK, "", *INTRODUCTION, "", *table(HEAD, rows, text_columns=2), ""]
-    lines += [
-        f"- Workload: {CLIENTS} clients, values of {VALUE_BYTES} bytes ({LARGE_VALUE_BYTES:,} bytes for data larger than memory).",
-        "  The WAITAOF rows use a slower load generator, so do not compare their requests/s with other rows.",
-        *(f"- {sentence}" for sentence in origin(run)),
+    """The lines of README's block: the latency at the lowest rate, and the failover of the same setups."""
+    latency, failover = run["latency"], run["failover"]
+    rate = min(latency.figures("set_p50_ms"), key=int)
+    columns = [
+        {product(name): median(values) for name, values in latency.figures(field)[rate].items()} for field in ("set_p50_ms", "set_p99_ms")
     ]
-    return [*lines, "", *_failover_table(run["failover"])]
+    ours, rival, waiting, *_ = failovers(failover)
 
+    def row(label: str, name_in_latency: str, server: Failover | None) -> list[str]:
+        cells = [label, *(f"{column[name_in_latency]:.1f}" for column in columns)]
+        if server is None:
+            return [*cells, NOTHING, NOTHING, NOTHING]
+        return [*cells, f"{server.seconds[KILL]:.2f}", f"{server.seconds[CUT]:.2f}", f"{server.lost[CUT]:,}"]
 
-def _failover_table(part: Measured) -> list[str]:
-    ours, redis, waiting, *_ = failovers(part)
-    faults = {CUT: "network partitions", KILL: "kills"}
     rows = [
-        [server.name, *(f"{server.lost[fault]:,}" for fault in faults), *(f"{server.seconds[fault]:.2f}" for fault in faults)]
-        for server in (ours, redis, waiting)
+        row(ours.name, ours.name, ours),
+        row(f"{rival.name}, waiting for a replica's fsync (`WAITAOF`)", f"{rival.name}, `always`, WAITAOF", waiting),
+        row(f"{rival.name}, `appendfsync always`", f"{rival.name}, `always`", rival),
+        row(f"{rival.name}, `appendfsync everysec`", f"{rival.name}, `everysec`", None),
     ]
-    lost = [f"Acknowledged writes lost in {part.plan.rounds} {name}" for name in faults.values()]
+    trials = failover.plan.rounds
     return [
-        "In the failover test, the primary of 3 servers is partitioned from the other two, or killed, while clients write.",
-        f"Redis uses Sentinel with a timeout of {DOWN_AFTER_MS} ms.",
+        *table(HEAD, rows),
         "",
-        *table(["Server", *lost, "Failover time after a partition (s)", "Failover time after a kill (s)"], rows),
-    ]
-
-
-# The parts that measure a cache, each with its directive.
-CACHE_PARTS = {"memory-only": "memory-only yes", "cache": "appendfsync everysec"}
-
-
-def cache_headline(run: Run) -> list[str]:
-    """The lines of README's block on a cache."""
-
-    def cells(ratios: dict[str, float]) -> list[str]:
-        worst = max(ratios, key=ratios.__getitem__)
-        return [f"{mean_ratio(list(ratios.values())):.1f}", f"{ratios[worst]:.1f} ({worst})"]
-
-    parts = {directive: run[name] for name, directive in CACHE_PARTS.items()}
-    rows = [
-        [f"`{directive}`", hardware(part), *cells(part.ratios("cpu_us")), *cells(part.ratios("peak_mb"))]
-        for directive, part in parts.items()
-    ]
-    head = [f"{what} ratio, {which}" for what in ("CPU time", "Peak memory") for which in ("mean", "worst workload")]
-    workloads = f"[{len(next(iter(parts.values())).samples)} cache workloads](docs/feature-performance.md#cache-workloads)"
-    return [
-        "The table compares 3 TinyKV nodes with a Redis primary that has 2 replicas and no persistence, in",
-        f"{workloads}. A ratio is TinyKV's usage divided by Redis's, so lower is better.",
-        "",
-        *table(["TinyKV setting", "Hardware", *head], rows, text_columns=2),
+        f"- Latency: {int(rate):,} requests/s across **emulated** zones, which are a round trip of"
+        f" {latency.samples['round_trip_ms']:.1f} ms apart, on emulated cloud volumes.",
+        f"- Failover: {trials} kills and {trials} network partitions of the primary while clients write."
+        f" {rival.name} uses Sentinel with a timeout of {DOWN_AFTER_MS} ms.",
+        *(f"- {sentence}" for sentence in origin({"latency": latency})),
     ]

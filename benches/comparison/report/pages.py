@@ -9,18 +9,17 @@ from pathlib import Path
 from ..contenders import ROOT
 from . import blocks, features
 from .chart import chart
-from .headline import CACHE_PARTS, HEADLINE_PARTS, cache_headline, headline
+from .headline import CHART_PARTS, HEADLINE_PARTS, headline
 from .parts import PARTS
 from .samples import Measured, Run
 
 README = Path("README.md")
 PAGE = Path("docs/performance.md")
-FEATURES = Path("docs/feature-performance.md")
 SIZING = Path("docs/sizing.md")
 ZONES = Path("docs/zones.md")
 CHART = Path("docs/performance.svg")
 
-MOST_PAGE_BYTES = 18_000
+MOST_PAGE_BYTES = 36_000
 
 BLOCK = re.compile(r"^<!-- figures: (\S+) -->\n.*?^<!-- /figures -->$", re.MULTILINE | re.DOTALL)
 
@@ -49,7 +48,7 @@ def _of_parts(tables: Mapping[str, Callable[[Measured], list[str]]]) -> dict[str
 
 
 PAGES = {
-    README: {"headline": Block(HEADLINE_PARTS, headline), "cache": Block(CACHE_PARTS, cache_headline)},
+    README: {"headline": Block(HEADLINE_PARTS, headline)},
     PAGE: {"setup": Block(PARTS, blocks.setup)}
     | _of_parts(
         {
@@ -61,10 +60,6 @@ PAGES = {
             "memory": blocks.memory,
             "beyond-memory": blocks.beyond_memory,
             "placed": blocks.rates_and_costs,
-        }
-    ),
-    FEATURES: _of_parts(
-        {
             "memory-only": features.cache,
             "sharded-cache": features.cache,
             "cache": features.cache,
@@ -84,7 +79,7 @@ PAGES = {
 def filled(run: Run) -> dict[Path, str]:
     """The new text of each file. Exits if a page lacks a block, or would be too large."""
     texts = {path: _fill(path, run) for path in PAGES}
-    if all(name in run for name in HEADLINE_PARTS):
+    if all(name in run for name in CHART_PARTS):
         texts[CHART] = chart(run)
     if (size := len(texts[PAGE].encode())) > MOST_PAGE_BYTES:
         sys.exit(f"{PAGE} would have {size:,} bytes, and may have {MOST_PAGE_BYTES:,}. Nothing is written. Shorten its text.")

@@ -114,6 +114,7 @@ MACHINES=()
 # configuration file, so options replace the lines that differ between them.
 systemctl() {
     local id own certificate
+    [ "$*" != daemon-reload ] || return 0
     [ "$*" = "start tinykv" ]
     for id in 1 2 3; do
         kill -0 "${MACHINES[id]:-none}" 2>/dev/null && continue
@@ -126,17 +127,26 @@ systemctl() {
     done
 }
 
+# install_package: the user and the folder that the package creates.
+install_package() {
+    useradd --system tinykv
+    mkdir /etc/tinykv
+}
+
+# cluster_config PASSWORD: prints the lines that every cluster needs.
+cluster_config() {
+    cat <<END
+cluster-peers 1@10.0.0.1:6379,2@10.0.0.2:6379,3@10.0.0.3:6379
+cluster-secret change-me-change-me
+requirepass "$1"
+END
+}
+
 # three_machines [DIRECTIVE]: a cluster as the manual founds it; sets password.
 three_machines() {
     password=secret
-    useradd --system tinykv
-    mkdir /etc/tinykv
-    cat >/etc/tinykv/tinykv.conf <<END
-cluster-peers 1@10.0.0.1:6379,2@10.0.0.2:6379,3@10.0.0.3:6379
-cluster-secret change-me-change-me
-requirepass $password
-${1:-}
-END
+    install_package
+    { cluster_config "$password" && echo "${1:-}"; } >/etc/tinykv/tinykv.conf
     systemctl start tinykv
     settle
     redis-cli -h 10.0.0.1 -a "$password" set greeting hello
@@ -154,6 +164,25 @@ crash() {
     kill -KILL "$(pgrep -P "${MACHINES[$1]}")"
     wait "${MACHINES[$1]}"
     sed -i "/ --node-id $1 /d" "$FAILED"
+}
+
+# is_ready ID: waits until the probe of this machine succeeds.
+is_ready() {
+    becomes 200 curl -s -o /dev/null -w '%{http_code}' "http://10.0.0.$1:9121/readyz"
+}
+
+# survives_crash_of_leader: the other nodes keep the key `greeting`, and the killed one has it after its restart. Needs REDISCLI_AUTH.
+survives_crash_of_leader() {
+    local leader id
+    for id in 1 2 3; do
+        is_ready "$id"
+    done
+    leader=$(raft_field leader_id -h 10.0.0.1)
+    crash "$leader"
+    becomes hello redis-cli -h "10.0.0.$((leader % 3 + 1))" get greeting
+    systemctl start tinykv
+    is_ready "$leader"
+    becomes hello redis-cli -h "10.0.0.$leader" get greeting
 }
 
 # ---- A load balancer in front of the three machines ----

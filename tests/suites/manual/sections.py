@@ -8,6 +8,7 @@ are, other text is left empty. Comments, which readers do not see, say the rest:
     <!-- not run: REASON -->     the next block is left out; at the top of a page, all of its blocks
     <!-- run: COMMAND -->        what the text takes for granted, or a check of what it promises
     <!-- input of: COMMAND -->   the next block is no shell: it goes to this command
+    <!-- one recipe: REASON -->  at the top of a page: all its sections run as one
 
 The lines between `<!-- figures: NAME -->` and `<!-- /figures -->` are written by benches/report.py. These two comments mean nothing here.
 """
@@ -17,7 +18,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-MARK = re.compile(r"<!-- (not run|run|input of): (.+) -->")
+MARK = re.compile(r"<!-- (not run|run|input of|one recipe): (.+) -->")
 FIGURES = re.compile(r"<!-- (figures: .+|/figures) -->")
 # Waits until the servers that a block has started accept connections.
 AFTER_BLOCK = "settle"
@@ -58,7 +59,7 @@ def sections(page: Path) -> Iterator[tuple[str, str]]:
                 marks[kind] = text
         elif line.startswith("<!--") and not FIGURES.fullmatch(line):
             sys.exit(f"{page}, line {number}: nobody understands this comment: {line}")
-        elif line.startswith("#"):
+        elif line.startswith("#") and not (title and "one recipe" in whole_page):
             if has_recipes:
                 yield title, "\n".join(script)
             title, script, has_recipes = line.lstrip("# "), [""] * len(script), False

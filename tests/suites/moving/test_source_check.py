@@ -121,7 +121,7 @@ def test_tls_and_a_user_with_the_rules_of_the_manual(servers: Servers, tmp_path:
     source.call("ACL SETUSER s3cret on >s3cret +psync +replconf +ping")
     assert "unchecked version the source does not allow the user to run INFO" in check(node, port)
 
-    manual = (Path(__file__).parents[3] / "docs/check-source.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/migration.md").read_text()
     rules = re.search(r"^ACL SETUSER mover (.*)$", manual, re.MULTILINE)
     assert rules
     source.call(f"ACL SETUSER s3cret {rules[1]}")

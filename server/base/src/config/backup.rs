@@ -95,8 +95,8 @@ pub const ROWS: &[Directive] = &[
         "none",
         choice_of!(backup.role, BackupRole),
         "The source of temporary credentials for S3. `instance` uses the IAM role of the instance, `container` uses the role of the \
-         container, and `web-identity` uses the role of the pod's web identity. With `none`, the server uses an access key and contacts \
-         no credential service. See docs/buckets.md.",
+         container, and `web-identity` uses the role of the pod's web identity. With `none`, the server uses an access key and contacts no \
+         credential service. See docs/backups.md#object-storage.",
     )
     .run_time()
     .own(),
@@ -105,7 +105,8 @@ pub const ROWS: &[Directive] = &[
         "\"\"",
         text_of!(backup.key_file, "a path"),
         "A file with the encryption keys for backups, one key per line. The server encrypts with the first key, and can decrypt with any \
-         of the keys. Every node needs the file, and so does a restore. An empty value disables encryption. See docs/buckets.md.",
+         of the keys. Every node needs the file, and so does a restore. An empty value disables encryption. See \
+         docs/backups.md#encryption.",
     )
     .run_time()
     .own(),

@@ -57,9 +57,7 @@ pub(super) const ROWS: &[Directive] = &[
         "\"\"",
         text_of!(cluster_secret_file, "a path"),
         "A file that contains the cluster secret, as an alternative to `cluster-secret`. The node uses the secret on the first line, and \
-         also accepts the secrets on any further lines. SIGHUP makes the node reread the file. To rotate the secret of a running cluster, \
-         first add the new secret as the first line on every node and send SIGHUP. Then remove the old secret on every node and send \
-         SIGHUP again.",
+         also accepts the secrets on any further lines. SIGHUP makes the node reread the file. See docs/security.md#rotate-the-secret.",
     )
     .own(),
     Directive::new(
@@ -300,9 +298,9 @@ pub(super) const ROWS: &[Directive] = &[
         "hold-upgrade",
         "no",
         bool_of!(hold_upgrade),
-        "Keeps the cluster at its current feature level after an upgrade, so that every node can be rolled back to the previous release. \
-         New commands, and fixes that change the result of a write, remain disabled. A single node with `yes` holds back the whole \
-         cluster. To finalise the upgrade, set `no` on all nodes. Finalising cannot be undone. See docs/operating.md#roll-back.",
+        "Keeps the cluster at the feature level of the previous release, so that every node can be rolled back to that release. New \
+         commands, and fixes that change the result of a write, remain disabled. A single node with `yes` holds back the whole cluster. To \
+         finalise the upgrade, set `no` on all nodes. Finalising cannot be undone. See docs/operating.md#roll-back.",
     )
     .per_node()
     .own(),

@@ -14,6 +14,20 @@ const CONFIG_WIDTH: usize = 100;
 /// The longest line of the manual's pages.
 const PAGE_WIDTH: usize = 140;
 
+/// The directives that most deployments need. The reference marks them.
+const ESSENTIAL: &[&str] = &[
+    "backup-url",
+    "cluster-peers",
+    "cluster-secret-file",
+    "dir",
+    "maxmemory",
+    "maxmemory-policy",
+    "memory-only",
+    "metrics-port",
+    "node-id",
+    "requirepass",
+];
+
 const HEADING: &str = "\
 # TinyKV configuration file. It lists every directive with its default value, commented out.
 # To change a directive, remove the # before its name. Leave the others as they are, so that they
@@ -102,6 +116,9 @@ fn facts(row: &Directive) -> String {
     let mut facts = vec![default];
     facts.extend(change.into_iter().chain(origin).map(str::to_owned));
     facts.extend(row.aliases.iter().map(|name| format!("Alias: `{name}`")));
+    if ESSENTIAL.contains(&row.name) {
+        facts.push("**Essential**".to_owned());
+    }
     facts.join(". ") + "."
 }
 

@@ -28,10 +28,9 @@ pub const ROWS: &[Directive] = &[
         "regions-per-node",
         "0",
         int_of!(regions_per_node, 0, MAX_REGIONS_PER_NODE as u64),
-        "The number of Regions for which each node of a sharded cluster is the leader. A Region is a shard with its own Raft group, and \
-         one thread executes its writes. `0` means one Region for every two CPU cores of the node that receives `RAFT.SHARD ON`, and at \
-         least one. A cluster has at most 256 Regions, or at most 1024 with `shard-replicas`. Changing the value moves slots between \
-         Regions.",
+        "The number of shards for which each node of a sharded cluster is the leader. One thread executes the writes of each shard. `0` \
+         means one shard for every two CPU cores of the node that receives `RAFT.SHARD ON`, and at least one. A cluster has at most 256 \
+         shards, or at most 1024 with `shard-replicas`. Changing the value moves slots between shards.",
     )
     .run_time()
     .own(),
@@ -39,9 +38,9 @@ pub const ROWS: &[Directive] = &[
         "shard-replicas",
         "0",
         int_of!(shard_replicas, 0, MAX_REPLICAS),
-        "The number of replicas of each Region (shard) in a sharded cluster. For example, with `3`, a cluster of nine nodes can store \
-         three times as much data as one node. `0` keeps the cluster's current number of replicas. Until another value has been set, \
-         every node has a replica of every Region. See docs/placement.md.",
+        "The number of replicas of each shard in a sharded cluster. For example, with `3`, a cluster of nine nodes can store three times \
+         as much data as one node. `0` keeps the cluster's current number of replicas. Until another value has been set, every node has a \
+         replica of every shard. See docs/sharding.md#replica-placement.",
     )
     .run_time()
     .own(),
@@ -59,8 +58,8 @@ pub const ROWS: &[Directive] = &[
         "60",
         int_of!(shard_weigh_interval_seconds, 0, 24 * 3600),
         "The interval, in seconds, at which the cluster checks the size and load of all slots. It applies only with `shard-replicas`. The \
-         cluster moves slots if three consecutive checks find that the Regions (shards) are unbalanced. With `0`, all Regions get the \
-         same number of slots.",
+         cluster moves slots if three consecutive checks find that the shards are unbalanced. With `0`, all shards get the same number of \
+         slots.",
     )
     .run_time()
     .own(),
@@ -68,10 +67,10 @@ pub const ROWS: &[Directive] = &[
         "root-voters",
         "9",
         int_of!(root_voters, 3, 1024),
-        "The maximum number of voting nodes in the Root Region, which stores the cluster's members, users and settings. It applies only \
-         with `shard-replicas`. The remaining nodes are observers: they do not vote in the Root Region, but they serve clients and host \
-         other Regions like any node. More voters tolerate more simultaneous failures, but increase the load on the leader of the Root \
-         Region. A value below `shard-replicas` is raised to `shard-replicas`.",
+        "The maximum number of voting nodes in the root shard, which stores the cluster's members, users and settings. It applies only \
+         with `shard-replicas`. The remaining nodes are observers: they do not vote in the root shard, but they serve clients and host \
+         other shards like any node. More voters tolerate more simultaneous failures, but increase the load on the leader of the root \
+         shard. A value below `shard-replicas` is raised to `shard-replicas`.",
     )
     .run_time()
     .own(),
@@ -80,7 +79,7 @@ pub const ROWS: &[Directive] = &[
         "\"\"",
         DirectiveKind::Text { form: "name", get: |s| s.zone.clone(), set: set_zone },
         "The failure domain of this node, such as a rack or an availability zone. It applies only with `shard-replicas`. The cluster \
-         spreads the replicas of each Region (shard) across the zones. If the value is empty, the node is in a zone of its own.",
+         spreads the replicas of each shard across the zones. If the value is empty, the node is in a zone of its own.",
     )
     .per_node()
     .own(),
@@ -89,8 +88,8 @@ pub const ROWS: &[Directive] = &[
         "yes",
         bool_of!(ordered_pipelines),
         "Makes a sharded cluster execute the commands of a pipeline in order, and `MSET`, `DEL` and `MGET` atomically, as Redis does. With \
-         `no`, only commands for the same slot keep their order, and other clients can see a part of an `MSET`. The Regions (shards) then \
-         work in parallel, which is faster, and may suit a cache. With `cluster-enabled yes`, the order is always kept only within a slot.",
+         `no`, only commands for the same slot keep their order, and other clients can see a part of an `MSET`. The shards then work in \
+         parallel, which is faster, and may suit a cache. With `cluster-enabled yes`, the order is always kept only within a slot.",
     )
     .run_time()
     .own(),

@@ -34,7 +34,7 @@ pub fn of_size(shared: &Shared) -> Option<Finding> {
             format!("Each of the {nodes} nodes executes every write and holds all data, because shard-replicas is not set."),
             "More nodes only add work then: each of nine works up to 1.9 times as hard as each of three. RAFT.CLUSTER SET \
              shard-replicas 3 keeps each Region on three nodes; 5 survives two failures at once. That copies all data once: read \
-             docs/placement.md first.",
+             docs/sharding.md first.",
         )
     })
 }
