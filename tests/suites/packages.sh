@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# The package and the archive on a fresh Debian under systemd, the image and compose. Needs root.
+# The package and the archive on a fresh Debian under systemd, the wheel and the npm package, the image and compose. Needs root.
 #
-#   packages.sh [PART...]   of contents, lint, system, containers; default: all
+#   packages.sh [PART...]   of contents, lint, pip-npm, system, containers; default: all
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/packages/image.sh"
+. "$(dirname "$0")/packages/pip-npm-checks.sh"
 
 cd "$ROOT"
 HERE=tests/suites/packages
@@ -36,22 +37,25 @@ install_tools() {
     case $1 in
         contents) tools=(man:man-db) ;;
         lint) tools=(lintian zsh fish) ;;
+        pip-npm) tools=(redis-cli:redis-tools) && need_node ;;
         system) tools=(mmdebstrap systemd-nspawn:systemd-container) ;;
         containers) tools=(mmdebstrap buildah ip:iproute2 bwrap:bubblewrap) ;;
-        *) fail "$1: the parts are contents, lint, system and containers" ;;
+        *) fail "$1: the parts are contents, lint, pip-npm, system and containers" ;;
     esac
     for tool in python3 objdump:binutils "${tools[@]}"; do
         need "${tool%:*}" "${tool#*:}"
     done
-    [[ $1 != lint && $1 != containers ]] || need_pypi packages-python
+    [[ $1 == contents || $1 == system ]] || need_pypi packages-python
 }
 
-# The package, and the unpacked archive. The part `system` also needs an older revision to upgrade from.
+# The packages, and the unpacked archive. The part `system` also needs an older revision to upgrade from.
 make_packages() {
+    local kinds=debian,archive
+    [[ ${PARTS[*]} != *pip-npm* ]] || kinds+=,wheel,npm
     mkdir "$WORK/archive"
-    [[ ${PARTS[*]} != *system* ]] || quietly packaging/build --binary "$TINYKV_BIN" --out "$WORK/packages" --revision 1
-    quietly packaging/build --binary "$TINYKV_BIN" --out "$WORK/packages" --revision 2
-    tar -xf "$WORK"/packages/*.tar.gz -C "$WORK/archive" --strip-components=1
+    [[ ${PARTS[*]} != *system* ]] || quietly packaging/build --binary "$TINYKV_BIN" --only debian --out "$WORK/packages" --revision 1
+    quietly packaging/build --binary "$TINYKV_BIN" --only "$kinds" --out "$WORK/packages" --revision 2
+    tar -xf "$WORK"/packages/tinykv-*.tar.gz -C "$WORK/archive" --strip-components=1
 }
 
 # lists_all WHAT: the input must name every directive that --help lists.
@@ -73,7 +77,7 @@ contents() {
             <(cd "$tree/share/doc/tinykv/docs" && find . -type f | sort) ||
             fail "$tree has other pages than docs"
     done
-    { packaging/build --binary /bin/true 2>&1 || true; } | holds "give a tinykv-server" || fail "another program is packed"
+    { packaging/build --binary /bin/true --only archive 2>&1 || true; } | holds "give a tinykv-server" || fail "another program is packed"
     man -l "$share/man/man1/tinykv-server.1.gz" | lists_all "the man page"
     bash -c '. "$0"; _tinykv_server tinykv-server -- tinykv-server; echo "${COMPREPLY[@]}"' \
         "$share/bash-completion/completions/tinykv-server" | lists_all "bash's completion"
@@ -110,8 +114,8 @@ containers() {
         isolated "$TOOLS/python" -B -m pytest -q -x --tb=short -p no:cacheprovider --basetemp "$WORK/containers" "$HERE"
 }
 
-PARTS=(contents lint system containers)
-if short_form "lintian, zsh, fish, compose.yaml, the installation under systemd, and the image"; then
+PARTS=(contents lint pip-npm system containers)
+if short_form "lintian, zsh, fish, compose.yaml, the wheel, the npm package, the installation under systemd, and the image"; then
     PARTS=(contents)
 fi
 [ $# -eq 0 ] || PARTS=("$@")
