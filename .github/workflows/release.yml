@@ -1,4 +1,6 @@
 # Publishes the archives, the Debian packages, the image and the Helm chart for a tag such as v1.2.3. With v1.2.3-rc1 it is a pre-release.
+# It publishes the wheels and the npm package to their registries only if the repository's variables PUBLISH_PYPI and PUBLISH_NPM are "yes".
+# docs/installing.md explains the setup.
 name: release
 
 on:
@@ -11,6 +13,10 @@ permissions: {}
 defaults:
   run:
     shell: bash
+
+env:
+  # The link in the wheels and the npm package.
+  REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
 
 jobs:
   version:
@@ -70,16 +76,83 @@ jobs:
           rustup component add llvm-tools
           apt-get update
           apt-get install -y --no-install-recommends python3-venv
-      - run: packaging/build
+      - run: packaging/build --only debian,archive,wheel
       - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         with:
           name: packages-${{ matrix.arch }}
-          path: target/packages/tinykv*
+          path: |
+            target/packages/tinykv*
+            !target/packages/tinykv_server-*.tar.gz
           if-no-files-found: error
+      # Both runners make the same source distribution, and only PyPI needs it.
+      - if: matrix.arch == 'amd64'
+        uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
+        with:
+          name: source-distribution
+          path: target/packages/tinykv_server-*.tar.gz
+          if-no-files-found: error
+
+  # One npm package has the servers of both archives.
+  npm-package:
+    needs: [version, packages]
+    runs-on: ubuntu-26.04
+    timeout-minutes: 10
+    permissions:
+      contents: read
+    env:
+      VERSION: ${{ needs.version.outputs.version }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with:
+          node-version: 26
+      - uses: actions/download-artifact@9000827ccba6bdab643e8b6fd33ac0654aef8333 # v8.0.2
+        with:
+          pattern: packages-{amd64,arm64}
+          merge-multiple: true
+          path: target/packages
+      - name: Pack
+        working-directory: target/packages
+        run: |
+          for archive in tinykv-*.tar.gz; do tar -xf "$archive"; done
+          ../../packaging/npm/pack . "$VERSION" "x64=tinykv-$VERSION-linux-x86_64" "arm64=tinykv-$VERSION-linux-aarch64"
+      - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
+        with:
+          name: packages-npm
+          path: target/packages/*.tgz
+          if-no-files-found: error
+
+  # A registry never accepts a version twice, so both processors run the very files that will be published.
+  installations:
+    needs: npm-package
+    strategy:
+      matrix:
+        runner: [ubuntu-26.04, ubuntu-26.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 10
+    steps:
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with:
+          node-version: 26
+      - uses: actions/download-artifact@9000827ccba6bdab643e8b6fd33ac0654aef8333 # v8.0.2
+        with:
+          pattern: packages-*
+          merge-multiple: true
+      - name: Install the wheel and the npm package, and run their servers
+        run: |
+          python3 -m venv venv
+          venv/bin/pip install --no-index --pre --find-links . tinykv-server
+          npm install --offline --no-audit --prefix . ./tinykv-server-*.tgz
+          for folder in venv/bin node_modules/.bin; do
+            "$folder/tinykv-server" --version
+            "$folder/tinykv-test-server" --version
+          done
 
   # The image has the server of the archive.
   images:
-    needs: [version, tests, packages]
+    needs: [version, tests, packages, installations]
     strategy:
       matrix:
         include:
@@ -175,3 +248,52 @@ jobs:
           options=(--verify-tag --title "TinyKV $VERSION" --notes "$notes")
           [[ $VERSION != *-* ]] || options+=(--prerelease)
           gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" "${options[@]}" tinykv* SHA256SUMS
+      - name: Say that PyPI is skipped
+        if: vars.PUBLISH_PYPI != 'yes'
+        run: echo "::notice::The wheels are attached to the release, but not published to PyPI, because PUBLISH_PYPI is not yes."
+      - name: Say that npm is skipped
+        if: vars.PUBLISH_NPM != 'yes'
+        run: echo "::notice::The npm package is attached to the release, but not published to npm, because PUBLISH_NPM is not yes."
+
+  # Both registries use trusted publishing: they accept this workflow's identity in the job's environment, and no token is stored.
+  pypi:
+    needs: publish
+    if: vars.PUBLISH_PYPI == 'yes'
+    runs-on: ubuntu-26.04
+    timeout-minutes: 10
+    environment: pypi
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@9000827ccba6bdab643e8b6fd33ac0654aef8333 # v8.0.2
+        with:
+          merge-multiple: true
+          pattern: "{packages-*,source-distribution}"
+      - run: mkdir dist && mv tinykv_server-* dist
+      - uses: pypa/gh-action-pypi-publish@7245906fb61fa33a13554f9d5fb856fe61758086 # v1.14.3
+        with:
+          # A repeated job uploads the files that the failed one has left out.
+          skip-existing: true
+
+  npm:
+    needs: [version, publish]
+    if: vars.PUBLISH_NPM == 'yes'
+    runs-on: ubuntu-26.04
+    timeout-minutes: 10
+    environment: npm
+    permissions:
+      id-token: write
+    env:
+      VERSION: ${{ needs.version.outputs.version }}
+    steps:
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with:
+          node-version: 26
+      - uses: actions/download-artifact@9000827ccba6bdab643e8b6fd33ac0654aef8333 # v8.0.2
+        with:
+          name: packages-npm
+      - name: Publish
+        run: |
+          tag=latest
+          [[ $VERSION != *-* ]] || tag=next
+          npm publish --tag "$tag" "./tinykv-server-$VERSION.tgz"
