@@ -17,7 +17,8 @@ serves() {
     pid=$!
     PIDS+=("$pid")
     REDISCLI_AUTH=$password await "$PORT" "node-$PORT"
-    REDISCLI_AUTH=$password redis-cli -p "$PORT" info server | holds "^process_id:$pid.$" || fail "a process stays between $1 and its caller"
+    REDISCLI_AUTH=$password redis-cli -p "$PORT" info server | holds "^process_id:$pid.$" ||
+        fail "a process stays between $1 and its caller"
     kill "-$2" "$pid"
     wait "$pid" 2>/dev/null || code=$?
     [ "$code" = "$3" ] || fail "$1 exits with $code after SIG$2"
