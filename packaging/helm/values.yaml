@@ -24,6 +24,11 @@ kind: store
 # unsharded, sharded, or placed with three copies of each key. Only a placed cluster holds more data with more nodes.
 mode: unsharded
 
+# The name of this release's site, if the cluster has a standby site. See docs/standby.md.
+site: ""
+# Makes this release the standby site of another one: the host names of that release's first three pods.
+join: []
+
 # The memory of a pod, in Mi or Gi. maxmemory is half of it; for a cache, four fifths of all but 200Mi.
 memory: 1Gi
 # The CPU request of a node.
@@ -102,6 +107,8 @@ networkPolicy:
   # Who may connect, as in `from` of a NetworkPolicy. The default is all pods of this namespace, and an empty list means nobody.
   clients:
     - podSelector: {}
+  # The pods of the other site, which may connect to all ports.
+  otherSite: []
   # Who may read the metrics. The default is all pods.
   scrapers:
     - namespaceSelector: {}

@@ -33,6 +33,7 @@ const OPERATORS_PAGES: &[&str] = &[
     "docs/eviction.md",
     "docs/sharding.md",
     "docs/sizing.md",
+    "docs/standby.md",
 ];
 
 /// Words there that look like directives.
@@ -60,6 +61,7 @@ const NO_DIRECTIVES: &[&str] = &[
     "playground",
     "redis-cli",
     "rename-command",
+    "standby",
     "tinykv-server",
     "tot-cmds",
     "unknown-endpoint",

@@ -57,7 +57,8 @@
 {{- if ne .Values.mode "unsharded" }}{{ $_ := set $all "sharding" true }}{{ end }}
 {{- if eq .Values.mode "placed" }}{{ $_ := set $all "shard-replicas" 3 }}{{ end }}
 {{- if .Values.tls.enabled }}{{ $_ := set $all "tls-auth-clients" .Values.tls.authClients }}{{ end }}
-{{- /* Only if it is on, because the image of a rollback may not know the directive. */}}
+{{- /* Only if they are set, because the image of a rollback may not know these directives. */}}
+{{- with .Values.site }}{{ $_ := set $all "site" . }}{{ end }}
 {{- if .Values.holdUpgrade }}{{ $_ := set $all "hold-upgrade" true }}{{ end }}
 {{- range $name, $value := .Values.config }}
   {{- if not (kindIs "invalid" $value) }}{{ $_ := set $all $name $value }}{{ end }}

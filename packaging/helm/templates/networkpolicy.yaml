@@ -13,6 +13,9 @@ spec:
     - from:
         - podSelector: {matchLabels: { {{- include "tinykv.selector" . -}} }}
         - podSelector: {matchLabels: { {{- include "tinykv.selector" . }}-hook}}
+        {{- range .Values.networkPolicy.otherSite }}
+        - {{ toJson . }}
+        {{- end }}
     {{- /* A rule with an empty `from` would admit everybody. */}}
     {{- with .Values.networkPolicy.clients }}
     - from: {{ toJson . }}

@@ -30,6 +30,15 @@
 {{- if eq (int .replicas) 2 }}
   {{- fail "Two nodes stop when either one fails. Set replicas to 1, or to 3 or more." }}
 {{- end }}
+{{- if and .join (not (and .site .auth.existingSecret (ge (int .replicas) 3))) }}
+  {{- fail "With join, set site, replicas to 3 or more, and auth.existingSecret to a copy of the other site's Secret." }}
+{{- end }}
+{{- /* The hooks tell their own nodes by the names of the pods. */}}
+{{- range .join }}
+  {{- if regexMatch (printf "^%s-[0-9]+(\\.|$)" (include "tinykv.name" $)) . }}
+    {{- fail "The two sites need releases with different names. Install this one under another name." }}
+  {{- end }}
+{{- end }}
 {{- if and (eq .kind "cache") .backup.url }}
   {{- fail "kind=cache has no keys on disk, which backups need. Use kind=sessions with config.maxmemory-policy=allkeys-lru." }}
 {{- end }}
@@ -67,7 +76,8 @@
   {{- fail "config.shard-replicas needs mode=placed." }}
 {{- end }}
 {{- $advice := dict
-  "port|metrics-port|dir|node-id|join|cluster-(peers|port|announce-ip)" "Remove it"
+  "join|site" "Use the values join and site"
+  "port|metrics-port|dir|node-id|cluster-(peers|port|announce-ip)" "Remove it"
   "requirepass|cluster-secret(-file)?|user|aclfile" "Use the values of auth"
   "tls-(port|cluster|cert-file|key-file|ca-cert-file)" "Use the values of tls"
   "backup-(url|role|key-file)" "Use the values of backup"

@@ -120,6 +120,9 @@ spec:
                 {{- range until (min 3 .Values.replicas | int) }}
                 {{ $name }}-{{ . }}.{{ $name }}-nodes.$(NAMESPACE).svc
                 {{- end }}
+            {{- with .Values.join }}
+            - {name: TINYKV_JOIN, value: {{ join " " . | quote }}}
+            {{- end }}
             - name: TINYKV_PASSWORD_FILE
               value: /etc/tinykv/password
             {{- if .Values.tls.enabled }}

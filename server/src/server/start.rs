@@ -130,6 +130,7 @@ pub(super) fn start(
         has_damaged_data: Default::default(),
         sends_typed_calls: false.into(),
         cluster_identity: opener.identity.clone(),
+        is_drained: false.into(),
         stop: watch::Sender::new(StopMode::No),
         background: runtime.handle().clone(),
         transport: OnceLock::new(),

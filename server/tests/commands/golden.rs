@@ -12,7 +12,7 @@
 //! | `expire` | one round of active expiry |
 //! | `events` | what happened to keys since the last time |
 //!
-//! `CONFIG SET` changes the leader's directives `ts-*`.
+//! `CONFIG SET` changes the leader's directives `ts-*`, and those of collections.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -88,6 +88,7 @@ impl goldenscript::Runner for Script {
                 .map(|[name, value]| (*name, *value));
             self.config.set(&Vec::from_iter(pairs))?;
             self.cluster.series = self.config.load().series.clone();
+            self.cluster.limits = Some(self.config.load().limits);
             return Ok(format!("{word} → OK\n"));
         }
         let args = words(word)?;

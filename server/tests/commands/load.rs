@@ -65,7 +65,7 @@ const FAMILIES: [(char, &str); 10] = [
 
 /// For keys of any type.
 const GENERIC: &str = "RENAME @ @|RENAME @ @|RENAME @ a|COPY @ @ REPLACE|COPY @ @ DB 1 REPLACE|MOVE @ 0 REPLACE|MOVE @ 1|DEL @|PEXPIRE @ ~|\
-                       PERSIST @|PTTL @|OBJECT ENCODING @";
+                       PERSIST @|PTTL @|OBJECT ENCODING @|BLESS SET @ NO-EVICT|BLESS GET @";
 
 /// Makes a name longer than an engine key holds.
 const PADDING_BYTES: usize = 1100;

@@ -8,7 +8,7 @@ use raft::Storage;
 
 use super::open::apply_state;
 use super::recover::{append_restart, change_cluster};
-use super::{PeerStorage, PeerStorageOptions, read_required};
+use super::{PeerStorage, PeerStorageOptions, life, read_required};
 use crate::engine::{Durability, Engines, WriteBatch};
 use crate::ids::{FIRST_REGION, LogIndex, RegionId};
 use crate::proto::raft::ConfState;
@@ -17,7 +17,7 @@ use crate::proto::shard::shard_command::Action;
 use crate::proto::shard::{PlacedReplica, Placement, Placements};
 use crate::proto::standby::{Mark, PromotedRegion, Promotion};
 use crate::proto::store::{Peer, RaftApplyState, RaftLocalState, Region, RegionLocalState, Sites};
-use crate::{Error, Result, keys};
+use crate::{Error, Result, keys, snapshot};
 
 impl Promotion {
     /// Whether a node keeps its replica of a Region.
@@ -54,8 +54,35 @@ impl Promotion {
     }
 }
 
-/// Promotes this node's replica of a Region. The Root must come last, because it gives the node its new cluster id.
-pub fn promote(
+/// Promotes a node that keeps its data. `root` are the Root's engines, `open` opens those of another Region, and `remove` deletes its data.
+pub fn promote_node<E: From<Error>>(
+    (root, options): (&Engines, &PeerStorageOptions),
+    promotion: &Promotion,
+    mut open: impl FnMut(RegionId) -> Result<Engines, E>,
+    mut remove: impl FnMut(RegionId) -> Result<(), E>,
+) -> Result<(), E> {
+    let ident = PeerStorage::any_ident(root)?;
+    let own = ident
+        .ok_or_else(|| Error::Foreign("the data directory is empty".to_owned()))?
+        .store_id;
+    let raft = root.raft.as_ref();
+    for (id, record) in life::read(raft)? {
+        if promotion.keeps(id, own) {
+            promote(&open(id)?, id, options.clone(), promotion)?;
+        } else {
+            // The new cluster may give its ids to other Regions and replicas.
+            life::end(raft, id, record.replica_id)?;
+            life::delete_log(raft, id)?;
+            snapshot::clean(&options.snapshot_dir, id)?;
+            remove(id)?;
+            life::forget(raft, id)?;
+        }
+    }
+    // The Root comes last, because it gives the node its new cluster id.
+    Ok(promote(root, FIRST_REGION, options.clone(), promotion)?)
+}
+
+fn promote(
     engines: &Engines,
     id: RegionId,
     options: PeerStorageOptions,

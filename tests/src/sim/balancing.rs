@@ -27,6 +27,7 @@ impl Silences {
         let (mut nodes, before) = (NodeInfos::new(), std::mem::take(&mut self.0));
         for peer in status.peers.iter().filter(|it| it.voter || it.observer) {
             let mut node = placing.node(peer.store);
+            node.is_standby = status.members.is_standby(peer.store);
             if !peer.active {
                 let since_ns = before.get(&peer.store).copied().unwrap_or(now_ns);
                 self.0.insert(peer.store, since_ns);

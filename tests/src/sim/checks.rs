@@ -17,6 +17,7 @@ use storage::proto::command::RaftCmdRequest;
 use storage::proto::command::commit_step::Step;
 use storage::proto::shard::shard_command::Action;
 use storage::proto::shard::{Catalog, CommitRecord, ShardState};
+use storage::proto::standby::Point;
 use storage::proto::store::ClusterSettings;
 use storage::shard::commit::step_of;
 use storage::shard::{Shard, slot_of};
@@ -138,6 +139,26 @@ impl Record {
     /// Unsynced entries may be lost. Changes of slots and members may not.
     pub(super) fn accept_loss(&mut self) {
         self.entries.clear();
+    }
+
+    /// Forgets what has happened after a point. Returns the terms of the entries that are lost.
+    pub(super) fn go_back_to(&mut self, point: &Point) -> BTreeMap<(RegionId, u64), u64> {
+        (self.shards, self.members) = Default::default();
+        let is_later = |(region, index): &(RegionId, u64), _: &mut Committed| {
+            point
+                .marks
+                .get(&region.get())
+                .is_none_or(|it| *index > it.index)
+        };
+        let lost = self.entries.extract_if(.., is_later);
+        // The new cluster may give the id of a later Region to another one.
+        let lost = lost.filter(|((region, _), _)| point.marks.contains_key(&region.get()));
+        lost.map(|(place, it)| (place, it.term)).collect()
+    }
+
+    /// The term of an executed entry.
+    pub(super) fn term_at(&self, place: (RegionId, u64)) -> Option<u64> {
+        self.entries.get(&place).map(|it| it.term)
     }
 }
 

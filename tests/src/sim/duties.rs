@@ -192,7 +192,7 @@ impl Store {
         }
     }
 
-    async fn cut(self: &Rc<Self>) -> Option<Cutting> {
+    pub(super) async fn cut(self: &Rc<Self>) -> Option<Cutting> {
         let layout = || {
             (
                 self.root().map().region_ids().collect::<Vec<_>>(),

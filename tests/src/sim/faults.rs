@@ -52,12 +52,19 @@ impl World {
         }
         scene.ids().into_iter().for_each(|id| scene.end(id, &end));
         if scene.options.durability == Durability::Buffered {
-            self.assert_linearizable();
-            self.accept_loss();
-            scene.jobs.borrow_mut().accept_loss();
-            scene.histories.accept_loss();
-            scene.first_register.update(|first| first + REGISTERS);
+            self.accept_loss_of_writes();
+            scene.record.borrow_mut().accept_loss();
         }
+    }
+
+    /// Checks the clients' history so far, and accepts that its last writes are lost. No transaction may be lost in part.
+    pub(super) fn accept_loss_of_writes(&self) {
+        let scene = &self.scene;
+        self.assert_linearizable();
+        scene.history.borrow_mut().forget();
+        scene.jobs.borrow_mut().accept_loss();
+        scene.histories.accept_loss();
+        scene.first_register.update(|first| first + REGISTERS);
     }
 
     /// Accepts that a majority has lost entries that no other node had. The checkers start a new history.

@@ -106,7 +106,10 @@ impl Store {
 
     /// A node that knows no members asks any other node to add it, until its first snapshot arrives.
     pub(super) async fn join(self: Rc<Self>) {
-        let request = change_request(&[(MemberAction::AddLearner, self.id.get())]);
+        let mut request = change_request(&[(MemberAction::AddLearner, self.id.get())]);
+        self.node()
+            .site
+            .clone_into(&mut request.membership.get_or_insert_default().site);
         while self.root_members().list.is_empty() {
             let (ids, request) = (self.scene.ids(), request.clone());
             let other = ids[self.scene.any(0..ids.len() as u64) as usize];

@@ -101,12 +101,20 @@ impl Store {
     pub(super) fn follow_map(self: &Rc<Self>) -> storage::Result<()> {
         let (root, sabotage) = (self.root(), self.scene.options.sabotage);
         let map = root.map();
-        if self.kept.borrow_mut().followed.replace(map.revision) == Some(map.revision) {
+        // Until then, the map lists the replicas of the cluster that a promotion has replaced.
+        let is_replaced = self.inspect(FIRST_REGION, |it| {
+            it.executed() < it.peer().members().promoted_at
+        });
+        if is_replaced == Some(true)
+            || self.kept.borrow_mut().followed.replace(map.revision) == Some(map.revision)
+        {
             return Ok(());
         }
         let raft = self.node().engines(FIRST_REGION, sabotage).raft;
         for (region, record) in life::read(&*raft)? {
-            if map.is_over(region, record.replica_id) {
+            if map.has_ended(region) && self.node().hold.limit(region).is_some() {
+                self.kept.borrow_mut().followed = None;
+            } else if map.is_over(region, record.replica_id) {
                 self.delete(&*raft, map, region, record)?;
             }
         }

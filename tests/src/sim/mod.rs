@@ -22,6 +22,7 @@
 //! | `sabotage`, `injected` | the broken rules |
 //! | `world`, `operations`, `faults`, `clocks`, `members`, `accidents`, `memory_only` | the methods that tests call |
 //! | `sharded`, `placed`, `sharded_memory_only` | those for sharded clusters |
+//! | `standby` | a standby site: its points, the switchover and the promotion |
 //! | [`swarm`], `operator`, `summary` | random runs |
 //! | `large`, `meter` | clusters of hundreds of nodes; what an idle node costs |
 
@@ -68,6 +69,7 @@ mod sharded;
 mod sharded_memory_only;
 mod slow_path;
 mod snapshots;
+mod standby;
 mod store;
 mod store_thread;
 mod summary;

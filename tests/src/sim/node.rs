@@ -11,7 +11,9 @@ use std::time::Duration;
 use keyspace::dataset::RECORD_FORMAT;
 use keyspace::types::Limits;
 use raftstore::clock::Now;
-use raftstore::{Lease, Peer, PeerConfig, ReadLeases, SharedLimits, SharedPriority, UpgradeHold};
+use raftstore::{
+    CheckpointHold, Lease, Peer, PeerConfig, ReadLeases, SharedLimits, SharedPriority, UpgradeHold,
+};
 use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 use storage::engine::memory::MemoryEngine;
@@ -20,6 +22,7 @@ use storage::ids::{FIRST_REGION, PeerId, RegionId, StoreId};
 use storage::level::Level;
 use storage::peer_storage::marks::Boot;
 use storage::peer_storage::{PeerStorage, PeerStorageOptions};
+use storage::proto::standby::StandbyState;
 use storage::proto::store::StoreIdent;
 
 use super::accidents::DiskImage;
@@ -36,7 +39,7 @@ pub(super) const HASH_SEED: [u8; 16] = *b"simulated world!";
 /// The number of a machine's first boot.
 const FIRST_BOOT: u64 = 100;
 
-/// The id of the simulated cluster.
+/// The id of the simulated cluster, until a promotion.
 const CLUSTER_ID: [u8; 16] = [7; 16];
 
 /// How a node stops abruptly, which decides what remains on its disk.
@@ -148,6 +151,12 @@ pub(super) struct Node {
     pub(super) is_foreign: bool,
     /// Why it has stopped for good, if it has: its disk was lost.
     pub(super) refusal: Option<String>,
+    /// The directive `site`.
+    pub(super) site: &'static str,
+    /// The file `standby`.
+    pub(super) standby: StandbyState,
+    pub(super) hold: CheckpointHold,
+    pub(super) cluster_id: [u8; 16],
     /// Identifies the node's current disk.
     birth: u64,
     /// Decides when the power fails.
@@ -197,6 +206,10 @@ impl Node {
             is_lost: false,
             is_foreign: false,
             refusal: None,
+            site: "",
+            standby: StandbyState::default(),
+            hold: CheckpointHold::default(),
+            cluster_id: CLUSTER_ID,
             birth: rng.random(),
             fuse: Fuse::default(),
             durability: options.durability,
@@ -253,6 +266,8 @@ impl Node {
     /// Starts a process without Regions, and bootstraps the disk.
     pub(super) fn bootstrap(&mut self, time_ns: u64, sabotage: Sabotage) -> storage::Result<()> {
         self.incarnation += 1;
+        self.hold = CheckpointHold::default();
+        self.hold.follow(&self.standby);
         self.process = Some(StoreProcess::new(
             self.engines(FIRST_REGION, sabotage).raft,
             Duration::from_millis(self.timing.tick_ms),
@@ -262,7 +277,7 @@ impl Node {
         let ident = StoreIdent {
             line: 0,
             format: 0,
-            cluster_id: CLUSTER_ID.to_vec().into(),
+            cluster_id: self.cluster_id.to_vec().into(),
             store_id: self.store.get(),
             birth: self.birth,
         };
@@ -271,6 +286,24 @@ impl Node {
             &ident,
             &self.initial_region(),
         )
+    }
+
+    pub(super) fn storage_options(
+        &self,
+        snapshots: &Path,
+        sabotage: Sabotage,
+    ) -> PeerStorageOptions {
+        PeerStorageOptions {
+            durability: self.durability,
+            // With `memory-only`, entries should lose their data soon.
+            log_cache_bytes: if self.memory_only { 2 << 10 } else { 64 << 10 },
+            snapshot_dir: snapshots.join(self.store.to_string()),
+            record_format: RECORD_FORMAT,
+            boot: match sabotage {
+                Sabotage::IgnorePowerCuts => Boot::new(FIRST_BOOT),
+                _ => Boot::new(FIRST_BOOT + self.boots),
+            },
+        }
     }
 
     /// Opens the Peer of a Region. An error means that the power has failed.
@@ -282,17 +315,7 @@ impl Node {
         snapshots: &Path,
         sabotage: Sabotage,
     ) -> storage::Result<Peer> {
-        let options = PeerStorageOptions {
-            durability: self.durability,
-            // With `memory-only`, entries should lose their data soon.
-            log_cache_bytes: if self.memory_only { 2 << 10 } else { 64 << 10 },
-            snapshot_dir: snapshots.join(self.store.to_string()),
-            record_format: RECORD_FORMAT,
-            boot: match sabotage {
-                Sabotage::IgnorePowerCuts => Boot::new(FIRST_BOOT),
-                _ => Boot::new(FIRST_BOOT + self.boots),
-            },
-        };
+        let options = self.storage_options(snapshots, sabotage);
         let storage = match PeerStorage::open(self.engines(region, sabotage), region, options) {
             Err(error) if self.fuse.has_burnt() => return Err(error),
             other => other.expect("the disk holds a consistent state"),

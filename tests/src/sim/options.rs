@@ -41,6 +41,8 @@ pub struct Options {
     pub has_accidents: bool,
     /// The cluster has change streams, which the clients feed and consume.
     pub has_changes: bool,
+    /// Nodes run the tasks of a standby site.
+    pub has_sites: bool,
     /// The broken rule.
     pub sabotage: Sabotage,
 }
@@ -65,6 +67,7 @@ impl Options {
             may_shard: false,
             has_accidents: false,
             has_changes: false,
+            has_sites: false,
             sabotage: Sabotage::None,
         }
     }

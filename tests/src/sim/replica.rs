@@ -11,8 +11,8 @@ use node::region::replica::Turns;
 use parking_lot::RwLock;
 use raftstore::{
     AfterTurn, Applied, ApplyMessage, ApplyTask, ApplyWorker, Background, BackgroundStep,
-    CheckpointJob, DriverOptions, EventLoop, OpenDataset, Peer, RaftRouter, StoreOptions,
-    WorkerHost,
+    CheckpointHold, CheckpointJob, DriverOptions, EventLoop, OpenDataset, Peer, RaftRouter,
+    StoreOptions, WorkerHost,
 };
 use state_machine::{Machine, PendingRequests, SaveGuard};
 use storage::engine::Engine;
@@ -80,7 +80,10 @@ impl Running {
             Some(root) => root.beside(dataset, pending, replica_id > 0)?,
         };
         let options = StoreOptions {
-            checkpoint_hold: Default::default(),
+            checkpoint_hold: match sabotage {
+                Sabotage::CheckpointBeyondPoint => CheckpointHold::default(),
+                _ => node.hold.clone(),
+            },
             reserve: Arc::clone(&scene.reserve),
             checkpoint_bytes: CHECKPOINT_BYTES[usize::from(scene.options.memory_only)],
             checkpoint_interval: Duration::from_secs(60),

@@ -82,6 +82,12 @@ pub enum Sabotage {
     CompareIndexesOfRegions,
     /// For a consistent cut, the leaders are asked only once where their logs end.
     CutWithOneQuestion,
+    /// The checkpoints of a standby node do not wait for its point.
+    CheckpointBeyondPoint,
+    /// A cut becomes a point before the standby site has synced it.
+    CompleteUnsyncedCut,
+    /// A standby node lets its checkpoints advance to a point before it has stored that point.
+    AdvanceBeforeStoringPoint,
     /// After a broken link, a blocked client is sent again while it is still in the leader's queue.
     SkipDismissal,
     /// A flush does not stop moves, and each Region flushes the slots that it happens to have.

@@ -100,6 +100,10 @@ impl Store {
                 self.spawn(Self::take_cuts);
             }
         }
+        if scene.options.has_sites {
+            self.spawn(Self::announce_points);
+            self.spawn(Self::follow_points);
+        }
         Ok(())
     }
 

@@ -185,6 +185,29 @@ survives_crash_of_leader() {
     becomes hello redis-cli -h "10.0.0.$leader" get greeting
 }
 
+# ---- A second site ----
+
+# start_site NETWORK [DIRECTIVE]: starts three empty nodes at NETWORK.1 to NETWORK.3, with the lines of the standard input.
+start_site() {
+    local id
+    { cluster_config "$password" | sed /^cluster-peers/d && echo "${2:-}" && cat; } >"$1.conf"
+    for id in 1 2 3; do
+        ip address replace "$1.$id/24" dev lo
+        tinykv-server "$1.conf" --bind "$1.$id" --dir "$1.$id" --logfile "$PWD/$1.$id.log" &
+    done
+    settle
+}
+
+# is_standby NETWORK: waits until these three nodes are the standby site, and have all writes. Needs REDISCLI_AUTH.
+is_standby() {
+    local id
+    for id in 1 2 3; do
+        becomes hello redis-cli -h "$1.$id" get greeting
+        becomes 2 bash -c "redis-cli -h $1.$id info raft | grep -cE '^standby_(nodes:3|status:ok)'"
+    done
+    becomes 1 bash -c "redis-cli -h $1.1 raft.info text | grep -c 'All 6 nodes are up to date'"
+}
+
 # ---- A load balancer in front of the three machines ----
 
 # machine_for_balancer ADDRESS: adds the address, and waits until all nodes follow a leader.

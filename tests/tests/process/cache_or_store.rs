@@ -225,3 +225,18 @@ fn the_marker_file_of_a_cache_counts_as_consent() {
     is_cut_down(&server);
     becomes_cache(&server, true);
 }
+
+#[test]
+fn a_blessed_key_outlasts_eviction_and_a_failover() {
+    let mut cluster = Cluster::start(&CACHE);
+    let leader = cluster.leader(None);
+    let node = (leader + 1) % 3;
+    ok(&cluster.nodes[node], "SET oldest 1");
+    assert_eq!(say(&cluster.nodes[node], "BLESS SET oldest NO-EVICT"), "1");
+    cluster.nodes[leader].kill();
+    let leader = cluster.leader(Some(leader));
+    fill(&cluster.nodes[leader]);
+    is_cut_down(&cluster.nodes[leader]);
+    assert_eq!(say(&cluster.nodes[node], "GET oldest"), "1");
+    shows(&cluster.nodes[node], "INFO", "blessed_keys:1");
+}

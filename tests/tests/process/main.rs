@@ -73,6 +73,7 @@ mod series_readers;
 mod settings;
 mod sharding;
 mod source_check;
+mod standby;
 mod stats;
 mod status_page;
 mod streams;

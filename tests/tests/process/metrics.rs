@@ -236,3 +236,32 @@ fn the_status_page_needs_a_password() {
     assert!(shown.contains(" 200 OK\r\n"), "{shown}");
     assert!(shown.contains("frame-ancestors 'none'"), "{shown}");
 }
+
+#[test]
+fn a_drained_node_leads_nothing_and_is_not_ready_but_serves_its_clients() {
+    let (mut cluster, ports) = start_cluster();
+    let drained = cluster.leader(None);
+    let mut client = cluster.nodes[drained].client();
+    assert_eq!(client.text(&["RAFT.NODE", "DRAIN"]), "OK");
+    assert_eq!(client.info("raft", "raft_role"), "follower");
+    assert!(!ask(ports[drained], "/readyz").0);
+    assert_eq!(client.text(&["SET", "k", "v"]), "OK");
+
+    cluster.nodes[drained].kill();
+    let mut client = cluster.nodes[(drained + 1) % 3].client();
+    until("the stop is noticed", || {
+        client
+            .text(&["RAFT.INFO", "TEXT"])
+            .contains("does not answer")
+            .then_some(())
+    });
+    assert!(
+        client
+            .error(&["RAFT.NODE", "DRAIN"])
+            .contains("no majority without this one")
+    );
+    cluster.nodes[drained].restart();
+    until("the node is ready", || {
+        ask(ports[drained], "/readyz").0.then_some(())
+    });
+}

@@ -447,3 +447,28 @@ fn wrong_options_exit_with_a_reason() {
         assert!(said.contains(reason), "{options:?}: {said}");
     }
 }
+
+#[test]
+fn a_lost_site_stays_down_until_the_standby_site_is_promoted() {
+    let port = free_ports(8);
+    let metrics = (port + 4).to_string();
+    let mut playground = Playground::spawn_on(port, 2, &["--standby", "--metrics-port", &metrics]);
+    playground.line("Ctrl-C ends");
+    assert_eq!(playground.ask(3, &["SET", "greeting", "hello"]), "OK");
+    playground.ask(4, &["GET", "greeting"]);
+    for node in [1, 2] {
+        signal(playground.pid_of(node), Signal::KILL);
+    }
+    let promote = playground.line_after("the site east is lost", "Promote:");
+    let secret =
+        fs::read_to_string(promote.split('\'').nth(1).expect("a file")).expect("the secret");
+    playground.ask(3, &["RAFT.RECOVER", "LOSE-WRITES", "SECRET", &secret]);
+    playground.line_after("node 6 (pid", "has caught up");
+    assert_eq!(playground.ask(2, &["GET", "greeting"]), "hello");
+    assert!(
+        playground
+            .ask(2, &["INFO", "raft"])
+            .contains("raft_node_id:6\r")
+    );
+    assert!(playground.end(Signal::INT).success());
+}

@@ -480,24 +480,14 @@ fn features_of_redis_8_12_are_named() {
     );
     assert_has(
         &report("blessed_keys:3 hash_template_keys:7", "", vec![]),
-        &[
-            "OBSTACLE features: (BLESS) of Redis 8.12: keys (3)",
-            "warning features: compact hashes become ordinary hashes here: 7",
-            "- features (OBSTACLE): BLESS CLEAR",
-        ],
+        &["warning features: compact hashes become ordinary hashes here: 7"],
     );
     assert_has(
         &report(none, "", vec![("CONFIG GET json", words("name yes"))]),
-        &["OBSTACLE features: JSON paths of Redis 8.12: json-auto-create-deep-paths yes"],
+        &["OBSTACLE features: json-auto-create-deep-paths yes, and this node has not"],
     );
     let hidden = report("blessed_keys:3", "", vec![("CONFIG", line("-NOPERM no"))]);
-    assert_has(
-        &hidden,
-        &[
-            "OBSTACLE features: (BLESS)",
-            "unchecked features: CONFIG GET",
-        ],
-    );
+    assert_has(&hidden, &["unchecked features: CONFIG GET"]);
     // Before Redis 8.12, only hashes have expiring elements.
     let older = check_newer(
         &server,

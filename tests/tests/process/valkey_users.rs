@@ -159,12 +159,12 @@ fn rules_that_forbid_commands_of_other_servers_are_kept() {
     let file = dir.path().join("users.acl").display().to_string();
     std::fs::write(&file, format!("user shop on nopass ~* {RULES}\n")).expect("written");
     let mut cluster = Cluster::start(&["--aclfile", &file]);
-    cluster.nodes[0].wait_for_text(&["ACL", "SETUSER", "shop", "-bless"], "OK");
+    cluster.nodes[0].wait_for_text(&["ACL", "SETUSER", "shop", "-phset"], "OK");
     let node = &mut cluster.nodes[1];
     node.kill_and_restart();
     until("the node has the stored rules", || {
         let users = node.client().lines(&["ACL", "LIST"]).concat();
-        users.ends_with(&format!("{RULES} -bless")).then_some(())
+        users.ends_with(&format!("{RULES} -phset")).then_some(())
     });
     expect_part(&mut node.client(), "ACL DRYRUN shop SET k 1", "OK");
     expect_part(

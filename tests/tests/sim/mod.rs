@@ -25,6 +25,7 @@ mod scenarios;
 mod sharded_memory_only;
 mod sharding;
 mod slow_disks;
+mod standby;
 mod swarm;
 mod transactions;
 

@@ -13,13 +13,14 @@ pub(super) const COMMENT: &str = "a comment needs a line of its own";
 const WITHOUT_ROW: [&str; 3] = ["include", "rename-command", "user"];
 
 /// Options that are no directives, each with its place on the command line.
-const FLAGS: [(&str, &str); 6] = [
+const FLAGS: [(&str, &str); 7] = [
     ("help", "alone"),
     ("version", "alone"),
     ("default-config", "alone"),
     ("backup", "first"),
     ("playground", "once"),
     ("chaos", "once"),
+    ("standby", "once"),
 ];
 
 /// For a name that no directive has.

@@ -192,9 +192,10 @@ TinyKV is a Redis-compatible server that keeps every acknowledged write.
 
 Usage: tinykv-server [/path/to/tinykv.conf] [--name value...]... [-]
        tinykv-server -                  read the configuration from standard input
-       tinykv-server --playground [NODES] [--chaos] [--name value...]...
+       tinykv-server --playground [NODES] [--chaos] [--standby] [--name value...]...
                                         run a temporary cluster on this machine (three nodes by default);
                                         --chaos also sends writes, kills nodes and counts lost writes
+                                        --standby adds a second site with as many nodes
        tinykv-server --default-config   print a configuration file that documents every directive
        tinykv-server --backup list | check | export FILE  [/path/to/tinykv.conf] [--name value...]...
                                         list or verify backups, or export a backup as an RDB file

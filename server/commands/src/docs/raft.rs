@@ -78,7 +78,7 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "raft.node",
         "7.2.0",
-        "Adds or removes a node of the cluster.",
+        "Adds, removes or drains a node of the cluster.",
     )
     .complexity("O(1)")
     .arguments(&[

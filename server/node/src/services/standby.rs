@@ -10,7 +10,7 @@ use base::process::folders;
 use parking_lot::{Mutex, RwLock};
 use prost::Message;
 use raftstore::CheckpointHold;
-use storage::ids::{LogIndex, RegionId, StoreId};
+use storage::ids::StoreId;
 use storage::proto::standby::{Notice, StandbyState};
 
 use super::Shared;
@@ -113,14 +113,7 @@ impl Standby {
     }
 
     fn put_in_force(&self, state: StandbyState) {
-        let promotion = state.accepted.as_ref().and_then(|it| it.promotion.as_ref());
-        let point = promotion.map_or(state.points.last(), |it| it.point.as_ref());
-        self.hold.set_limits(point.map(|point| {
-            let marks = point.marks.iter();
-            marks
-                .map(|(id, mark)| (RegionId(*id), LogIndex(mark.index)))
-                .collect()
-        }));
+        self.hold.follow(&state);
         *self.state.lock() = state;
     }
 

@@ -82,6 +82,8 @@ pub struct Store {
     pub sends_typed_calls: AtomicBool,
     /// Tells this cluster from another one with the same `cluster_id`.
     pub cluster_identity: raftstore::SharedIdentity,
+    /// Whether RAFT.NODE DRAIN has taken this node out of service.
+    pub is_drained: AtomicBool,
     /// Tells the process to stop.
     pub stop: watch::Sender<StopMode>,
     /// The main thread's runtime, for work that must not delay the I/O threads or the links' thread.

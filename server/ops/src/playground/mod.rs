@@ -7,12 +7,13 @@
 //!
 //! | module | its job |
 //! |---|---|
-//! | `request` | takes `--playground` and `--chaos` from the command line, and refuses options that cannot go to all nodes |
+//! | `request` | takes `--playground`, `--chaos` and `--standby` from the command line, and refuses options that cannot go to all nodes |
 //! | `plan` | the ports and the arguments of each node |
 //! | `group` | the process group of the nodes |
 //! | `node` | starts, probes and kills one process |
 //! | `link` | a proxy that gives the status page one address |
 //! | `chaos` | which node is killed, and when |
+//! | `sites` | the two sites of `--standby` |
 //! | `load`, `counter` | the clients that write; the detection of lost writes |
 //! | `screen` | the terminal |
 
@@ -25,6 +26,7 @@ mod node;
 mod plan;
 mod request;
 mod screen;
+mod sites;
 
 use std::io;
 use std::time::Duration;
@@ -44,6 +46,7 @@ use node::{ChildNode, DOWNTIME, ProbeStatus};
 use plan::PlaygroundPlan;
 pub use request::PlaygroundArgs;
 use screen::Screen;
+use sites::Sites;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -84,27 +87,31 @@ struct Playground {
     plan: PlaygroundPlan,
     /// Declared before `folder`, so that the nodes are killed before the folder is deleted.
     nodes: Vec<ChildNode>,
-    _group: ProcessGroup,
+    group: ProcessGroup,
     folder: TemporaryDirectory,
     link: PlaygroundLink,
     screen: Screen,
     /// The index of the last known leader, while its process runs.
     leader: Option<usize>,
     load: Option<Workload>,
+    sites: Option<Sites>,
     /// The number of node exits, and of leader exits among them.
     ends: (u64, u64),
 }
 
 impl Playground {
-    async fn start(plan: PlaygroundPlan) -> anyhow::Result<Self> {
+    async fn start(mut plan: PlaygroundPlan) -> anyhow::Result<Self> {
         let link = PlaygroundLink::open(&plan).await?;
         let group = ProcessGroup::create()?;
         let folder = TemporaryDirectory::create("tinykv-playground", Cleaner::Child)?;
         let screen = Screen::new();
         screen.starting(plan.ports.len(), folder.path());
+        plan.prepare(&folder)?;
+        let nodes = (0..plan.per_site).map(|at| plan.start_node((at, at + 1), &folder, &group));
         Ok(Self {
-            nodes: plan.start_nodes(&folder, &group)?,
-            _group: group,
+            nodes: nodes.collect::<Result<_, _>>()?,
+            sites: plan.site(0).map(|_| Sites::new(plan.per_site)),
+            group,
             plan,
             folder,
             link,
@@ -141,7 +148,44 @@ impl Playground {
     /// The leader, if all nodes are ready.
     fn leader_of_all(&self) -> Option<usize> {
         let is_ready = |node: &ChildNode| node.health() >= ProbeStatus::Ready;
-        self.leader.filter(|_| self.nodes.iter().all(is_ready))
+        let is_complete = self.sites.as_ref().is_none_or(Sites::is_complete);
+        self.leader
+            .filter(|_| is_complete && self.nodes.iter().all(is_ready))
+    }
+
+    /// Keeps a lost primary site down until the other one is promoted, and lets empty nodes join.
+    fn follow_sites(&mut self) -> anyhow::Result<()> {
+        let Some(sites) = &mut self.sites else {
+            return Ok(());
+        };
+        self.leader.into_iter().for_each(|at| sites.note_leader(at));
+        let has_standby = self.nodes.len() > self.plan.per_site;
+        if has_standby
+            && self.nodes[sites.primary()].iter().all(ChildNode::has_ended)
+            && sites.lose_primary()
+        {
+            self.screen.site_lost(&self.plan, sites, self.folder.path());
+        }
+        let is_settled = |(at, node): (usize, &ChildNode)| {
+            sites.holds_back(at) || node.health() >= ProbeStatus::Ready
+        };
+        if self.leader.is_some()
+            && self.nodes.iter().enumerate().all(is_settled)
+            && let Some((at, id)) = sites.next_to_join()
+        {
+            let node = self.plan.start_node((at, id), &self.folder, &self.group)?;
+            self.screen.event(&format!(
+                "{node} joins the standby site with an empty directory"
+            ));
+            match self.nodes.get_mut(at) {
+                Some(lost) => std::fs::remove_dir_all(plan::data_dir(
+                    &self.folder,
+                    std::mem::replace(lost, node).id,
+                ))?,
+                None => self.nodes.push(node),
+            }
+        }
+        Ok(())
     }
 
     /// Waits for one poll interval, restarts the nodes that are due, and prints the changes.
@@ -155,7 +199,7 @@ impl Playground {
                 let seconds = DOWNTIME.as_secs();
                 self.screen
                     .event(&format!("{node}{role} {how}; next start in {seconds} s"));
-            } else if node.is_due() {
+            } else if node.is_due() && !self.sites.as_ref().is_some_and(|it| it.holds_back(at)) {
                 node.start()?;
                 self.screen.event(&format!("{node} starts again"));
             }
@@ -168,6 +212,7 @@ impl Playground {
                 self.screen.event(&format!("{node} has caught up"));
             }
         }
+        self.follow_sites()?;
         self.link
             .follow(&self.nodes, self.load.as_ref().map(Workload::load_stats));
         if let Some(load) = &self.load {

@@ -113,6 +113,10 @@ impl ChildNode {
         self.process.health
     }
 
+    pub(super) fn has_ended(&self) -> bool {
+        self.process.ended.is_some()
+    }
+
     /// Whether the node has been down for [`DOWNTIME`].
     pub(super) fn is_due(&self) -> bool {
         self.process

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::TcpListener;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use base::acl::PasswordHash;
@@ -14,6 +15,7 @@ use base::config::peers::BUS_PORT_OFFSET;
 use super::group::ProcessGroup;
 use super::node::ChildNode;
 use super::request::PlaygroundArgs;
+use super::sites;
 use crate::cluster::identity::random_hex;
 use crate::temporary::TemporaryDirectory;
 
@@ -26,6 +28,8 @@ pub(super) const ALL_ADDRESSES: &str = "0.0.0.0";
 /// The user of the status page and of the playground's own clients.
 pub(super) const USER: &str = "playground";
 const RULES: &str = "on +info +slowlog|stages +hotkeys|get +get +set ~playground:*";
+
+const SECRET_FILE: &str = "cluster-secret";
 
 /// 80 bits, and the link still fits a line.
 const PASSWORD_DIGITS: usize = 20;
@@ -77,8 +81,10 @@ impl Ports {
 }
 
 pub(super) struct PlaygroundPlan {
-    /// In the order of the nodes' ids, which begin at 1.
+    /// The initial members first, in the order of their ids.
     pub(super) ports: Vec<Ports>,
+    /// The number of initial members.
+    pub(super) per_site: usize,
     /// The password of [`USER`].
     pub(super) password: String,
     /// Where the nodes and the link listen.
@@ -98,7 +104,8 @@ impl PlaygroundPlan {
                 "a single node with a cluster secret would wait for RAFT.CLUSTER INIT: leave out the secret, or start more nodes"
             );
         }
-        let ports = (0..request.nodes).map(|at| Ports::of_node(at, settings));
+        let nodes = request.nodes * (1 + u16::from(request.has_standby));
+        let ports = (0..nodes).map(|at| Ports::of_node(at, settings));
         let ports = ports.collect::<Option<_>>().with_context(|| {
             format!(
                 "the nodes would need ports above 65535: give lower ones. They count up from each given port, and also use \
@@ -121,6 +128,7 @@ impl PlaygroundPlan {
         }
         Ok(Self {
             ports,
+            per_site: request.nodes.into(),
             password,
             bind,
             sets_requirepass,
@@ -166,26 +174,25 @@ impl PlaygroundPlan {
         Ok(())
     }
 
-    pub(super) fn start_nodes(
-        &self,
-        folder: &TemporaryDirectory,
-        group: &ProcessGroup,
-    ) -> anyhow::Result<Vec<ChildNode>> {
-        let peer =
-            |(id, ports): (usize, &Ports)| format!("{id}@{HOST}:{}@{}", ports.client, ports.bus);
-        let peers: Vec<_> = (1..).zip(&self.ports).map(peer).collect();
+    /// The name of the site of the node at this index. `None` without a standby site.
+    pub(super) fn site(&self, at: usize) -> Option<&'static str> {
+        (self.ports.len() > self.per_site).then(|| sites::name(at, self.per_site))
+    }
+
+    /// The cluster secret, as a word for a shell.
+    pub(super) fn secret_word(&self, folder: &Path) -> String {
+        match self.has_secret {
+            true => "YOUR-SECRET".to_owned(),
+            false => format!("\"$(cat '{}')\"", folder.join(SECRET_FILE).display()),
+        }
+    }
+
+    /// Writes the files that all nodes read, and adds the options that they share.
+    pub(super) fn prepare(&mut self, folder: &TemporaryDirectory) -> anyhow::Result<()> {
         let hash = PasswordHash::of(self.password.as_bytes());
         let hash = format!("#{}", String::from_utf8_lossy(hash.as_bytes()));
-        let mut common = self.options.clone();
-        let words = [
-            "--bind",
-            self.bind,
-            "--cluster-peers",
-            &peers.join(","),
-            "--user",
-            USER,
-            &hash,
-        ];
+        let common = &mut self.options;
+        let words = ["--bind", self.bind, "--user", USER, &hash];
         common.extend(
             words
                 .into_iter()
@@ -198,7 +205,7 @@ impl PlaygroundPlan {
             std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))
         };
         if !self.has_secret && self.ports.len() > 1 {
-            add_file("--cluster-secret-file", "cluster-secret", random_hex()?)?;
+            add_file("--cluster-secret-file", SECRET_FILE, random_hex()?)?;
         }
         if self.sets_requirepass {
             add_file(
@@ -207,25 +214,45 @@ impl PlaygroundPlan {
                 format!("requirepass {}", self.password),
             )?;
         }
-        let start = |(id, ports): (usize, &Ports)| {
-            let mut args = common.clone();
-            if self.has_import && id > 1 {
-                // The other nodes get the keys from the log.
-                args.push("--import=".into());
-            }
-            for (option, port) in ports.options() {
-                args.extend([option.into(), port.to_string().into()]);
-            }
-            let dir = folder.path().join(format!("node-{id}"));
-            args.extend([
-                "--node-id".into(),
-                id.to_string().into(),
-                "--dir".into(),
-                dir.into(),
-            ]);
-            ChildNode::spawn(id, (ports.client, ports.metrics), &args, folder, group)
-                .with_context(|| format!("cannot start node {id}"))
-        };
-        (1..).zip(&self.ports).map(start).collect()
+        Ok(())
     }
+
+    /// Starts the node with this id at the index `at`, with an empty directory.
+    pub(super) fn start_node(
+        &self,
+        (at, id): (usize, usize),
+        folder: &TemporaryDirectory,
+        group: &ProcessGroup,
+    ) -> anyhow::Result<ChildNode> {
+        let (ports, mut args) = (&self.ports[at], self.options.clone());
+        let mut add = |option: &str, value: String| args.extend([option.into(), value.into()]);
+        for (option, port) in ports.options() {
+            add(option, port.to_string());
+        }
+        if id <= self.per_site {
+            let peer = |(id, ports): (usize, &Ports)| {
+                format!("{id}@{HOST}:{}@{}", ports.client, ports.bus)
+            };
+            let peers: Vec<_> = (1..=self.per_site).zip(&self.ports).map(peer).collect();
+            add("--cluster-peers", peers.join(","));
+            add("--node-id", id.to_string());
+        } else {
+            let other_site = &self.ports[(at + self.per_site) % self.ports.len()];
+            add("--join", format!("{HOST}:{}", other_site.client));
+        }
+        if let Some(site) = self.site(at) {
+            add("--site", site.to_owned());
+        }
+        if self.has_import && id > 1 {
+            // The other nodes get the keys from the log.
+            args.push("--import=".into());
+        }
+        args.extend(["--dir".into(), data_dir(folder, id).into()]);
+        ChildNode::spawn(id, (ports.client, ports.metrics), &args, folder, group)
+            .with_context(|| format!("cannot start node {id}"))
+    }
+}
+
+pub(super) fn data_dir(folder: &TemporaryDirectory, id: usize) -> PathBuf {
+    folder.path().join(format!("node-{id}"))
 }

@@ -1,4 +1,4 @@
-//! Parses `--playground` and `--chaos`, and refuses options that cannot go to all nodes.
+//! Parses `--playground`, `--chaos` and `--standby`, and refuses options that cannot go to all nodes.
 
 use std::ffi::OsString;
 
@@ -25,7 +25,7 @@ const REFUSED: &[(&[&str], &str)] = &[
     (&["pidfile"], "prints the process ids of its nodes"),
     (&["unixsocket"], "listens on TCP ports only"),
     (
-        &["node-id", "cluster-peers", "join"],
+        &["node-id", "cluster-peers", "join", "site"],
         "bootstraps a cluster of its own",
     ),
     (
@@ -42,11 +42,13 @@ const REFUSED: &[(&[&str], &str)] = &[
     ),
 ];
 
-/// The parsed `--playground [NODES] [--chaos]`.
+/// The parsed `--playground [NODES] [--chaos] [--standby]`.
 #[derive(Debug)]
 pub struct PlaygroundArgs {
+    /// At each site.
     pub(super) nodes: u16,
     pub(super) has_chaos: bool,
+    pub(super) has_standby: bool,
     has_bind: bool,
     /// The remaining options, which go to all nodes.
     pub(super) options: Vec<OsString>,
@@ -56,19 +58,11 @@ impl PlaygroundArgs {
     /// Removes the playground's options from the program's arguments, at any position. `None` if there are none.
     pub fn take(args: &mut Vec<OsString>) -> anyhow::Result<Option<Self>> {
         let nodes = take_option(args, "--playground");
-        let chaos = take_option(args, "--chaos");
+        let has_chaos = take_flag(args, "--chaos", nodes.is_some())?;
+        let has_standby = take_flag(args, "--standby", nodes.is_some())?;
         let Some(nodes) = nodes else {
-            ensure!(
-                chaos.is_none(),
-                "--chaos works only in a playground: add --playground"
-            );
             return Ok(None);
         };
-        if let Some(Some(value)) = chaos {
-            bail!(
-                "--chaos takes no value: remove '{value}'. The number of nodes follows --playground"
-            );
-        }
         let nodes = nodes.map_or(Ok(DEFAULT_NODES), |text| {
             let nodes = text.parse().ok().filter(|it| (1..=MAX_NODES).contains(it));
             nodes.with_context(|| {
@@ -95,7 +89,8 @@ impl PlaygroundArgs {
         }
         Ok(Some(Self {
             nodes,
-            has_chaos: chaos.is_some(),
+            has_chaos,
+            has_standby,
             has_bind,
             options,
         }))
@@ -128,6 +123,11 @@ impl PlaygroundArgs {
             settings.shard_replicas == 0 || settings.sharding,
             "--shard-replicas places the Regions of a sharded cluster: add --sharding yes"
         );
+        ensure!(
+            !self.has_standby || (2..=MAX_NODES / 2).contains(&self.nodes),
+            "--standby starts this many nodes at each of two sites: give --playground 2 to {}",
+            MAX_NODES / 2
+        );
         if self.has_chaos {
             ensure!(
                 self.nodes >= LEAST_FOR_CHAOS,
@@ -155,6 +155,17 @@ fn take_option(args: &mut Vec<OsString>, name: &str) -> Option<Option<String>> {
     }
     let has_value = args.get(at).is_some_and(is_value);
     Some(has_value.then(|| args.remove(at).to_string_lossy().into_owned()))
+}
+
+/// Removes an option without a value, and returns whether it was there.
+fn take_flag(args: &mut Vec<OsString>, name: &str, is_playground: bool) -> anyhow::Result<bool> {
+    match take_option(args, name) {
+        Some(_) if !is_playground => bail!("{name} works only in a playground: add --playground"),
+        Some(Some(value)) => bail!(
+            "{name} takes no value: remove '{value}'. The number of nodes follows --playground"
+        ),
+        flag => Ok(flag.is_some()),
+    }
 }
 
 fn refuse(is_given: impl Fn(&str) -> bool) -> anyhow::Result<()> {

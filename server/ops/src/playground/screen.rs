@@ -10,6 +10,7 @@ use os::logging::counted;
 use super::load::{CLIENTS, KEY_PREFIX, LoadStats};
 use super::node::{ChildNode, DOWNTIME};
 use super::plan::{HOST, PlaygroundPlan};
+use super::sites::Sites;
 
 /// Goes to the start of the line, and erases it.
 const ERASE_LINE: &str = "\r\x1b[K";
@@ -63,8 +64,11 @@ impl Screen {
         let mut lines = vec![String::new()];
         for (at, node) in nodes.iter().enumerate() {
             let role = if at == leader { "  leader" } else { "" };
+            let site = plan
+                .site(at)
+                .map_or_else(String::new, |it| format!("  {it}"));
             lines.push(format!(
-                "  node {}  {HOST}:{}  pid {}{role}",
+                "  node {}  {HOST}:{}  pid {}{site}{role}",
                 node.id,
                 node.port,
                 node.pid()
@@ -89,6 +93,14 @@ impl Screen {
                 nodes[leader].pid()
             ));
         }
+        if let Some((primary, standby)) = plan.site(0).zip(plan.site(plan.ports.len() - 1)) {
+            let pids = nodes[..plan.per_site].iter().map(|it| it.pid().to_string());
+            lines.push(format!(
+                "  Switch to {standby}:   {} RAFT.SWITCH\n  Lose {primary}:        kill -9 {}\n",
+                plan.redis_cli(plan.per_site),
+                Vec::from_iter(pids).join(" ")
+            ));
+        }
         if plan.bind != HOST {
             lines.push("It listens on all addresses. In a container, publish each port above under its own number.".to_owned());
         }
@@ -100,6 +112,20 @@ impl Screen {
         self.print(&lines.join("\n"));
         self.last_figures = Instant::now();
         self.ready = Some(self.last_figures);
+    }
+
+    pub(super) fn site_lost(&self, plan: &PlaygroundPlan, sites: &Sites, folder: &Path) {
+        let (cli, site) = (
+            plan.redis_cli(sites.standby()),
+            plan.site(sites.primary().start),
+        );
+        self.event(&format!(
+            "the site {} is lost, and stays down until you promote the other one\n\n  \
+             See the effect:   {cli} RAFT.RECOVER TEXT\n  \
+             Promote:          {cli} RAFT.RECOVER LOSE-WRITES SECRET {}\n",
+            site.unwrap_or_default(),
+            plan.secret_word(folder)
+        ));
     }
 
     pub(super) fn event(&self, text: &str) {

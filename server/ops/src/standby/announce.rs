@@ -16,7 +16,7 @@ use storage::proto::standby::{Mark, Notice, Point};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::ask;
-use super::points::{Points, order};
+use super::points::{Points, order, point_of};
 use crate::transfer::cutting;
 
 /// The time between two questions to a standby node, and between two cuts of a single Region.
@@ -75,15 +75,7 @@ async fn cut_of_all(shared: &Shared) -> Option<Point> {
     let taken = taken
         .inspect_err(|error| tracing::debug!("no cut for the standby site: {error}"))
         .ok()?;
-    let marks = taken.cutting.marks().map(|(id, mark)| {
-        let (index, term) = (mark.index.get(), mark.term.get());
-        (id.get(), Mark { index, term })
-    });
-    Some(Point {
-        unix_ms: taken.unix_ms,
-        marks: marks.collect(),
-        is_sharded: true,
-    })
+    Some(point_of(&taken.cutting, taken.unix_ms))
 }
 
 /// It only measures the lag, because a promotion takes all that the standby site has.

@@ -1,6 +1,5 @@
 //! A node's side of the standby site: it stores the points, reports its replicas, and takes part in a promotion.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -11,25 +10,17 @@ use node::services::Shared;
 use node::store::StopMode;
 use os::beat;
 use os::logging::Recurring;
-use storage::ids::{FIRST_REGION, LogIndex, RegionId};
+use raftstore::Status;
+use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::standby::query::Of;
 use storage::proto::standby::{
     Ballot, Mark, Notice, Point, Promotion, Proposal, Query, ReplicaReport, Report, StandbyState,
 };
 
 use super::points::{may_reach, order};
+use super::replicas::{self, ReplicaFacts, Waits};
 use crate::cluster::join::Joined;
 use crate::cluster::next_start::{self, NextStart};
-
-/// The points that a node keeps. An older one helps if a power failure has shortened the logs.
-const KEPT_POINTS: usize = 4;
-
-/// The longest wait of a checkpoint whose replica has passed the point already. That is time for the next cut to become a point.
-const PASSED_LIMIT: Duration = Duration::from_millis(2500);
-
-/// After this time without a new point, although all Regions have leaders, the point is given up. Otherwise the replicas would stop
-/// applying entries, because their changes could not leave the memory.
-const STUCK_LIMIT: Duration = Duration::from_secs(30);
 
 /// How long a promotion waits for the Root's lock.
 const LOCK_LIMIT: Duration = Duration::from_secs(1);
@@ -50,7 +41,9 @@ pub(super) async fn run(shared: &Arc<Shared>) -> ! {
             members.has_standby().then_some(&members.sites.primary),
         );
         if shared.standby.hold.is_on() {
-            waits.excuse_overdue(shared);
+            if shared.standby.state().accepted.is_none() {
+                waits.excuse_overdue(&shared.standby.hold, &statuses(shared), Instant::now());
+            }
             // A node that has just started may not have replayed its own site yet.
             if is_primary
                 && status.applied_index >= status.commit_index
@@ -90,54 +83,12 @@ fn note_sites(shared: &Shared, primary: Option<&String>) {
     }
 }
 
-/// Since when the checkpoint of each Region has waited, with its index and the limit at that time.
-#[derive(Default)]
-struct Waits(BTreeMap<RegionId, ((LogIndex, Option<LogIndex>), Instant)>);
-
-impl Waits {
-    /// Lets checkpoints pass that wait in vain. Without a leader the primary site may be lost, and the point must stay.
-    fn excuse_overdue(&mut self, shared: &Shared) {
-        let (hold, regions) = (&shared.standby.hold, shared.regions.each());
-        let may_excuse = regions.iter().all(|it| it.leader().is_some())
-            && shared.standby.state().accepted.is_none();
-        let before = std::mem::take(&mut self.0);
-        for region in regions.iter().filter(|_| may_excuse) {
-            let (id, held) = (region.id(), hold.of(region.id()));
-            let Some(index) = held.waiting else {
-                continue;
-            };
-            let limit = hold.limit(id);
-            let has_passed = limit < Some(held.passed.max(region.status().checkpoint_index));
-            let state = (index, limit.filter(|_| !has_passed));
-            let since = before
-                .get(&id)
-                .filter(|it| it.0 == state)
-                .map_or_else(Instant::now, |it| it.1);
-            if since.elapsed()
-                >= if has_passed {
-                    PASSED_LIMIT
-                } else {
-                    STUCK_LIMIT
-                }
-            {
-                hold.excuse(id, index);
-            }
-            self.0.insert(id, (state, since));
-        }
-    }
+fn statuses(shared: &Shared) -> Vec<Status> {
+    shared.regions.each().iter().map(|it| it.status()).collect()
 }
 
-/// The name of the primary site, once it has all votes in the Regions of this node. Empty before.
 fn settled_primary(shared: &Shared) -> String {
-    let root = shared.regions.root().members();
-    let votes_far = |region: &Region| {
-        let members = region.status().members;
-        (members.list.iter()).any(|it| it.voter && root.is_standby(it.store))
-    };
-    match shared.regions.any(votes_far) {
-        true => String::new(),
-        false => root.sites.primary.clone(),
-    }
+    replicas::settled_primary(&shared.regions.root().members(), &statuses(shared))
 }
 
 /// Changes the stored state, on another thread.
@@ -198,19 +149,7 @@ async fn take_notice(shared: &Arc<Shared>, notice: Notice) -> anyhow::Result<()>
     let order_of = |notice: &Notice| notice.point.as_ref().map(order);
     let is_new = order_of(&notice) > order_of(&known);
     if let Some(point) = point.filter(|_| is_new && members.is_standby(shared.store.id)) {
-        change(shared, |state| {
-            // The primary site is back, so a promotion that has not begun is over.
-            state.accepted = None;
-            if !point.is_sharded {
-                state.points.clear();
-            } else if state.points.last().is_none_or(|it| it.marks != point.marks) {
-                state.points.push(point);
-                state
-                    .points
-                    .drain(..state.points.len().saturating_sub(KEPT_POINTS));
-            }
-        })
-        .await?;
+        change(shared, |state| replicas::add_point(state, point)).await?;
     }
     let known = &mut *shared.standby.notice.lock();
     if order_of(&notice) >= order_of(&known.0) {
@@ -257,30 +196,13 @@ fn report(shared: &Shared) -> Report {
 }
 
 fn replica(shared: &Shared, region: &Region) -> ReplicaReport {
-    let (status, settings) = (region.status(), shared.store.config.load());
-    let own = status.members.get(shared.store.id);
-    let has_keys = own.is_some() && (!settings.memory_only || region.snapshot().is_ok());
-    let earliest = match shared.regions.is_sharded() || shared.standby.hold.is_on() {
-        true => status
-            .checkpoint_index
-            .max(shared.standby.hold.of(region.id()).passed),
-        false => LogIndex(0),
+    let (settings, hold) = (shared.store.config.load(), &shared.standby.hold);
+    let facts = ReplicaFacts {
+        has_keys: !settings.memory_only || region.snapshot().is_ok(),
+        goes_back: shared.regions.is_sharded() || hold.is_on(),
+        syncs: settings.appendfsync == AppendFsync::Always && !settings.memory_only,
     };
-    let stored = match settings.appendfsync == AppendFsync::Always && !settings.memory_only {
-        true => status.synced_index.max(status.applied_index),
-        false => status.last_index,
-    };
-    ReplicaReport {
-        replica_id: own.map_or(0, |it| it.replica_id),
-        earliest: has_keys.then_some(earliest.get()),
-        commit: status.commit_index.get(),
-        last: Some(Mark {
-            index: status.last_index.get(),
-            term: status.last_term.get(),
-        }),
-        stored: stored.get(),
-        conf_ver: status.members.conf_ver,
-    }
+    replicas::report(&region.status(), shared.store.id, hold, &facts)
 }
 
 /// Accepts a promotion, unless a later attempt has begun. That holds the checkpoints at its point. Fails if one has passed it meanwhile.

@@ -7,7 +7,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `announce`, [`points`] | the Root's leader takes cuts, decides when one is a point, and tells all nodes |
-//! | `follow` | a node stores the points, and reports its replicas |
+//! | `follow`, [`replicas`] | a node stores the points, and reports its replicas |
 //! | `switch` | the planned switchover |
 //! | `promote`, [`plan`] | the promotion: the site's nodes agree on a new cluster, and restart as its members |
 
@@ -16,6 +16,7 @@ mod follow;
 pub mod plan;
 pub mod points;
 pub(crate) mod promote;
+pub mod replicas;
 pub(crate) mod switch;
 
 use std::sync::Arc;

@@ -2,11 +2,25 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use raftstore::cut::Cutting;
 use storage::ids::{FIRST_REGION, StoreId};
 use storage::proto::standby::{Mark, Point, ReplicaReport, Report};
 
 /// The most cuts that wait for the standby site. Beyond that, every second one is dropped.
 const MOST_PENDING: usize = 512;
+
+/// A cut of a sharded cluster, as a candidate for a point.
+pub fn point_of(cutting: &Cutting, unix_ms: u64) -> Point {
+    let marks = cutting.marks().map(|(id, mark)| {
+        let (index, term) = (mark.index.get(), mark.term.get());
+        (id.get(), Mark { index, term })
+    });
+    Point {
+        unix_ms,
+        marks: marks.collect(),
+        is_sharded: true,
+    }
+}
 
 /// Whether a replica could be brought to `mark`: it has data, and has not passed the mark.
 pub(super) fn may_reach(replica: &ReplicaReport, mark: Mark) -> bool {

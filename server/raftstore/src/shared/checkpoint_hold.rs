@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use storage::ids::{LogIndex, RegionId};
+use storage::proto::standby::{Mark, StandbyState};
 
 /// The limits for the checkpoints of all Regions of a node. Clones share the state.
 #[derive(Clone, Debug, Default)]
@@ -27,9 +28,15 @@ pub struct HeldRegion {
 }
 
 impl CheckpointHold {
-    /// Sets the last index that each Region may checkpoint. `None` ends the hold.
-    pub fn set_limits(&self, limits: Option<BTreeMap<RegionId, LogIndex>>) {
-        self.0.lock().limits = limits;
+    /// Holds the checkpoints at the point of the accepted promotion, or else at the newest one. Without a point, the hold ends.
+    pub fn follow(&self, stored: &StandbyState) {
+        let promotion = stored
+            .accepted
+            .as_ref()
+            .and_then(|it| it.promotion.as_ref());
+        let point = promotion.map_or(stored.points.last(), |it| it.point.as_ref());
+        let limit = |(id, mark): (&u64, &Mark)| (RegionId(*id), LogIndex(mark.index));
+        self.0.lock().limits = point.map(|it| it.marks.iter().map(limit).collect());
     }
 
     /// Whether checkpoints may have to wait.

@@ -10,7 +10,7 @@ mod readies;
 pub(crate) mod router;
 mod runner;
 mod server_host;
-mod standby;
+mod takeover;
 mod timers;
 mod wakeups;
 

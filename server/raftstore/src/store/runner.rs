@@ -1,7 +1,7 @@
 //! Runs the event loop on threads. Whichever thread holds its lock drives the Peers.
 //!
 //! The store thread reads the Raft messages of other nodes, runs rounds, and commits what the Peers have staged. If the disk makes it wait,
-//! a [standby thread](super::standby) continues, so heartbeats and elections do not depend on the disk.
+//! a [spare thread](super::takeover) continues, so heartbeats and elections do not depend on the disk.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,7 @@ use crate::fatal::fatal;
 use crate::log_writer::GroupCommit;
 use crate::store::event_loop::EventLoop;
 use crate::store::readies::Groups;
-use crate::store::standby::Standby;
+use crate::store::takeover::Takeover;
 use crate::store::wakeups::Wakeups;
 use crate::threads::spawn;
 
@@ -27,12 +27,12 @@ pub(crate) struct LoopRunner {
     wakeups: Arc<Wakeups>,
     poller: Arc<Poller>,
     raft: Arc<dyn Engine>,
-    standby: Standby,
+    takeover: Takeover,
     is_stopped: AtomicBool,
 }
 
 impl LoopRunner {
-    /// Starts the store thread and its standby. They sleep in `poller`, and end at [`Self::stop`].
+    /// Starts the store thread and its spare. They sleep in `poller`, and end at [`Self::stop`].
     pub(crate) fn start(
         event_loop: EventLoop,
         poller: Arc<Poller>,
@@ -42,14 +42,14 @@ impl LoopRunner {
             poller,
             raft: Arc::clone(&event_loop.raft),
             event_loop: Mutex::new(event_loop),
-            standby: Standby::default(),
+            takeover: Takeover::default(),
             is_stopped: AtomicBool::new(false),
         });
         let start = || {
             let runner = Arc::clone(&runner);
             spawn("store", move || runner.run())
         };
-        runner.standby.offer(true);
+        runner.takeover.offer(true);
         let threads = [start()?, start()?];
         Ok((runner, threads))
     }
@@ -61,19 +61,19 @@ impl LoopRunner {
 
     /// The body of both threads.
     fn run(&self) {
-        let standby = &self.standby;
-        while standby.reclaim() || standby.take_over() {
+        let takeover = &self.takeover;
+        while takeover.reclaim() || takeover.take_over() {
             let Some((commit, is_slow)) = self.run_until_write() else {
-                return standby.close();
+                return takeover.close();
             };
-            standby.offer(is_slow);
+            takeover.offer(is_slow);
             let mut next = Some(commit);
             while let Some(commit) = next {
                 let result = commit.run(&*self.raft);
                 let mut event_loop = self.event_loop.lock();
                 event_loop.finish_write(commit, result);
                 // Otherwise this thread runs a round first, so that the messages that have arrived meanwhile share the next commit.
-                next = (standby.is_taken())
+                next = (takeover.is_taken())
                     .then(|| event_loop.begin_write())
                     .flatten();
                 event_loop.wake_if_needed();

@@ -38,6 +38,9 @@ async fn ready(shared: &Shared) -> ProbeResult {
     if !shared.accepts_clients.load(Ordering::Relaxed) {
         return Err("clients are not served: this node is starting or stopping".to_owned());
     }
+    if shared.store.is_drained.load(Ordering::Relaxed) {
+        return Err("this node is drained until its restart".to_owned());
+    }
     if let Some(progress) = shared.imports.progress() {
         return Err(progress);
     }

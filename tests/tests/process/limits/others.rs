@@ -15,7 +15,7 @@ pub(super) const REASONS: &[(&str, &str)] = &[
          zlexcount zmscore zrank zrem zrevrank zscore xack xackdel xcfgset xdel xdelex xgroup|setid xlen xnack xsetid geodist geohash geopos
          bf.card bf.debug bf.exists bf.info bf.scandump dbsize exists expire expireat expiretime memory|usage object|encoding object|freq
          object|idletime object|refcount persist pexpire pexpireat pexpiretime pttl touch ttl type function|delete script|debug
-         script|exists ft.sugdel ft.suglen",
+         script|exists bless|set bless|clear bless|get ft.sugdel ft.suglen",
     ),
     (
         "it leaves the elements where they are, or to the checkpoint",
@@ -29,7 +29,7 @@ pub(super) const REASONS: &[(&str, &str)] = &[
         "it answers stored data, each element once at most",
         "hget hgetall hkeys hvals lindex lpos lrange smembers zrange zrangebylex zrangebyscore zrevrange zrevrangebylex zrevrangebyscore
          xinfo|consumers xinfo|groups xrange xrevrange georadius_ro georadiusbymember_ro geosearch randomkey function|dump function|list
-         script|show ft.get",
+         script|show bless|scan ft.get",
     ),
     (
         "it removes or moves stored elements, each once at most",

@@ -122,37 +122,41 @@ fn a_copy_of_redis_8_10_selects_what_its_primary_has_selected() {
 }
 
 #[test]
-fn a_write_whose_path_redis_8_12_may_have_created_stops_replication() {
+fn a_write_without_a_place_shows_that_redis_8_12_has_created_its_path() {
     assert_copies(
         REDIS_8_12,
         r#"
         {"a":{}} | SET k $.a.b 1 | {"a":{"b":1}}
         [{"n":1},{}] | NUMINCRBY k $[*].n 1 | [{"n":2},{}]
-        {} | SET k $.a.b 1 | stop: json-auto-create-deep-paths
-        {} | SET k $.a.b 1 NX | stop: json-auto-create-deep-paths
-        {} | MSET k $.c 1 k $.a.b 1 | stop: json-auto-create-deep-paths
-        {} | MERGE k $.a.b 1 | stop: json-auto-create-deep-paths
-        {} | NUMINCRBY k $.a 1 | stop: json-auto-create-deep-paths
-        {} | STRAPPEND k $.a "b" | stop: json-auto-create-deep-paths
-        {} | ARRAPPEND k $.a 1 | stop: json-auto-create-deep-paths
-        {} | ARRINSERT k $.a 0 1 | stop: json-auto-create-deep-paths"#,
+        {} | SET k $.a.b 1 | {"a":{"b":1}}
+        {} | SET k $.a.b 1 NX | {"a":{"b":1}}
+        {} | MERGE k $.a.b 1 | {"a":{"b":1}}
+        {} | NUMINCRBY k $.a 1 | {"a":1}
+        {} | STRAPPEND k $.a "b" | {"a":"b"}
+        {} | ARRAPPEND k $.a 1 | {"a":[1]}
+        {} | ARRINSERT k $.a 0 1 | {"a":[1]}"#,
     );
     assert_copies(REDIS_8_10, r#"{} | MSET k $.c 1 k $.a.b 1 | {"c":1}"#);
 }
 
 #[test]
-fn a_primary_that_creates_json_paths_is_rejected_before_the_full_sync() {
+fn the_setting_of_the_primary_decides_whether_paths_are_created() {
     let (primary, (node, _dir)) = (Primary::start(), node());
     primary.state().modules = REDIS_8_12;
     primary.state().creates_json_paths = true;
     let copy = &mut node.client();
-    say(copy, "SET old 1");
-    begin_copy(copy, &primary);
-    assert_stops(copy, "Set json-auto-create-deep-paths no");
-    assert_eq!(say(copy, "GET old"), "1");
+    follow(copy, &primary);
+    write_and_wait(
+        &primary,
+        r#"JSON.SET k $ [{"n":1},{}]; JSON.NUMINCRBY k $[*].n 1"#,
+    );
+    assert_eq!(say(copy, "JSON.GET k"), r#"[{"n":2},{"n":1}]"#);
 
+    // Redis also passes on a JSON.MSET that has skipped a path.
     primary.state().refuses = vec!["CONFIG"];
     follow(copy, &primary);
+    primary.write("JSON.SET k $ {}; JSON.MSET k $.c 1 k $.a.b 1");
+    assert_stops(copy, "json-auto-create-deep-paths");
 }
 
 #[test]

@@ -209,7 +209,6 @@ fn a_write_of_a_newer_feature_stops_a_link_and_an_import() {
     let (primary, (node, dir)) = (Primary::start(), node());
     let copy = &mut node.client();
     for (write, named) in [
-        (commands("bless set k no-evict"), "(BLESS) of Redis 8.12"),
         (
             commands("PHSET k p FIELDS 1 f v"),
             "path hashes of Valkey 9.2",
@@ -242,15 +241,28 @@ fn a_key_of_a_newer_feature_stops_a_full_sync_even_if_unreadable_keys_are_skippe
     );
     let copy = &mut node.client();
     say(copy, "SET old 1");
-    primary.state().header = Some("REDIS0017");
-    primary.state().records = b"\x00\x01a\x01v\xf1\x00\x01k\x01v".to_vec();
+    primary.state().header = Some("VALKEY081");
+    primary.state().records = b"\x00\x01a\x01v\x17\x01k\x01v".to_vec();
     begin_copy(copy, &primary);
     let error = stop_of(copy);
     assert!(
-        error.contains("key \"k\": TinyKV does not support the blessed keys"),
+        error.contains("key \"k\": TinyKV does not support the path hashes"),
         "{error}"
     );
     assert_eq!(copy.lines(&["KEYS", "*"]), ["old"]);
+}
+
+#[test]
+fn blessed_keys_arrive_in_a_full_sync_and_in_the_stream() {
+    let (primary, (mut node, _dir)) = (Primary::start(), node());
+    primary.state().header = Some("REDIS0017");
+    primary.state().records = b"\xf1\x00\x01k\x01v\x00\x01a\x01v\x00\x01b\x01v".to_vec();
+    follow(&mut node.client(), &primary);
+    let offset = primary.write("BLESS SET b NO-EVICT");
+    primary.wait("the blessing", |it| it.acknowledged == offset);
+    node.kill_and_restart();
+    let blessings = ["k", "a", "b"].map(|key| node.client().lines(&["BLESS", "GET", key]).len());
+    assert_eq!(blessings, [1, 0, 1]);
 }
 
 #[test]

@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use transport::joining;
 
 use super::super::answer::{self, encode};
-use super::{ReplyFormat, dry_run, hand_over, node_id, recover, successor, text_reply};
+use super::{ReplyFormat, drain, dry_run, hand_over, node_id, recover, successor, text_reply};
 use crate::cluster::announce::membership_request;
 use crate::cluster::join;
 use crate::cluster::next_start::NextStart;
@@ -38,7 +38,7 @@ const LEAVE_LIMIT: Duration = Duration::from_secs(30);
 /// How long RAFT.CLUSTER INIT waits for the new cluster's leader. The bootstrap goes on after that.
 const INIT_LIMIT: Duration = Duration::from_secs(15);
 
-/// RAFT.NODE ADD id host:port[@bus-port] [PROOF proof] [SITE name] | REMOVE id [DRYRUN [TEXT]]
+/// RAFT.NODE ADD id host:port[@bus-port] [PROOF proof] [SITE name] | REMOVE id [DRYRUN [TEXT]] | DRAIN
 ///
 /// ADD returns what a joining node needs: the node's id (0 lets the cluster choose one), the cluster's id, and the members. With PROOF, the
 /// joining node shows that it knows the secret. With DRYRUN, REMOVE only describes its effect.
@@ -69,9 +69,13 @@ pub(super) async fn node(call: AdminCall) -> CommandResult<BytesMut> {
         } else {
             remove(&call, store).await
         }
+    } else if args.flag("DRAIN") {
+        args.finish()?;
+        drain::run(&call.shared).await?;
+        answer::ok(&call)
     } else {
         Err(CommandError::reply(
-            "ERR RAFT.NODE supports ADD / REMOVE only",
+            "ERR RAFT.NODE supports ADD / REMOVE / DRAIN only",
         ))
     }
 }

@@ -6,6 +6,7 @@
 //! of lines, which is readable in any client.
 
 mod changes;
+mod drain;
 mod dry_run;
 mod import;
 mod members;
@@ -47,7 +48,7 @@ const OPERATOR: Flags = Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_MULTI)
 /// The RAFT.* commands.
 pub static COMMANDS: &[AdminCommand] = &[
     row("raft.cluster", -2, |call| Box::pin(members::cluster(call))).flags(OPERATOR),
-    row("raft.node", -3, |call| Box::pin(members::node(call))).flags(OPERATOR),
+    row("raft.node", -2, |call| Box::pin(members::node(call))).flags(OPERATOR),
     row("raft.info", -1, |call| Box::pin(raft_info(call))).flags(ANY_TIME),
     row("raft.transfer_leader", -1, |call| {
         Box::pin(transfer_leader(call))

@@ -4,6 +4,7 @@ use base::config::peers::host_port;
 use node::health::copies::{CopyState, RegionCopies};
 use node::health::report::Reports;
 use node::services::Shared;
+use node::services::standby::{MOST_LAG_MS, StandbyFigures};
 use os::logging::{counted, named};
 use storage::ids::{FIRST_REGION, StoreId};
 use storage::proto::stats::Report;
@@ -95,7 +96,31 @@ impl<'a> ClusterStatus<'a> {
             ),
         };
         sentences.push(service);
-        (tone, sentences.join(" "))
+        let standby = StandbyFigures::of(self.shared);
+        sentences.extend(standby.map(|it| self.of_standby(it)));
+        let is_behind = standby.is_some_and(|it| !it.is_ok || it.lag_ms >= MOST_LAG_MS);
+        (
+            if is_behind && tone == "good" {
+                "warn"
+            } else {
+                tone
+            },
+            sentences.join(" "),
+        )
+    }
+
+    fn of_standby(&self, figures: StandbyFigures) -> String {
+        let members = self.shared.regions.root().members();
+        let nodes = Vec::from_iter(members.at_site(true).map(|it| it.store));
+        let state = match figures.is_ok {
+            true => format!("{:.1} s behind", figures.lag_ms as f64 / 1000.0),
+            false => "still copying".to_owned(),
+        };
+        format!(
+            "The standby site {} ({}) is {state}.",
+            members.sites.standby,
+            named("node", &nodes)
+        )
     }
 
     fn voters(&self) -> usize {

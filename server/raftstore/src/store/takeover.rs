@@ -2,35 +2,35 @@
 //!
 //! The thread that runs the loop also writes the log, because on a fast disk two thread switches per write would cost more than they gain.
 //! It offers the loop here during the write, and usually takes it back. If the disk is known to be slow, or the write takes longer
-//! than [`TAKEOVER_AFTER`], the standby thread takes the loop instead. The two threads then swap roles.
+//! than [`TAKEOVER_AFTER`], the spare thread takes the loop instead. The two threads then swap roles.
 
 use std::time::Duration;
 
 use os::{allocator, beat};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-/// The standby thread checks this often, so it takes over after one to two times as long. That is well within a leader's lease.
+/// The spare thread checks this often, so it takes over after one to two times as long. That is well within a leader's lease.
 const TAKEOVER_AFTER: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 struct Slot {
     is_offered: bool,
     is_urgent: bool,
-    /// Counts the offers, so that the standby thread can tell one long offer from many short ones.
+    /// Counts the offers, so that the spare thread can tell one long offer from many short ones.
     offers: u64,
-    /// The standby thread has seen no new offer, and checks only rarely.
+    /// The spare thread has seen no new offer, and checks only rarely.
     is_asleep: bool,
     is_closed: bool,
 }
 
 /// Passes the duty to run the event loop between two threads.
 #[derive(Default)]
-pub(crate) struct Standby {
+pub(crate) struct Takeover {
     slot: Mutex<Slot>,
     changed: Condvar,
 }
 
-impl Standby {
+impl Takeover {
     /// Offers the loop to the other thread. It takes an urgent offer at once.
     pub(crate) fn offer(&self, is_urgent: bool) {
         let mut slot = self.slot.lock();
@@ -73,7 +73,7 @@ impl Standby {
         false
     }
 
-    /// Ends the standby thread's wait.
+    /// Ends the spare thread's wait.
     pub(crate) fn close(&self) {
         self.slot.lock().is_closed = true;
         self.changed.notify_one();
@@ -85,19 +85,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_offer_that_is_not_reclaimed_reaches_the_standby_thread() {
-        let standby = Standby::default();
-        standby.offer(false);
-        assert!(standby.reclaim());
+    fn an_offer_that_is_not_reclaimed_reaches_the_spare_thread() {
+        let takeover = Takeover::default();
+        takeover.offer(false);
+        assert!(takeover.reclaim());
         for is_urgent in [false, true] {
             std::thread::scope(|scope| {
-                let taken = scope.spawn(|| standby.take_over());
-                standby.offer(is_urgent);
+                let taken = scope.spawn(|| takeover.take_over());
+                takeover.offer(is_urgent);
                 assert!(taken.join().expect("no panic"));
             });
-            assert!(!standby.reclaim());
+            assert!(!takeover.reclaim());
         }
-        standby.close();
-        assert!(!standby.take_over());
+        takeover.close();
+        assert!(!takeover.take_over());
     }
 }
