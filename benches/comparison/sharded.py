@@ -42,9 +42,10 @@ def shard(group: Group, regions_per_node: int) -> None:
 
 
 @contextmanager
-def cluster(session: Session, regions: int, nodes: int = 1) -> Iterator[Group]:
+def cluster(session: Session, regions: int, nodes: int = 1, directives: Sequence[str] = ()) -> Iterator[Group]:
     """An empty cluster. With one Region it is not sharded."""
-    with session.launcher.single(session.tinykv) if nodes == 1 else session.launcher.cluster(session.tinykv) as group:
+    launcher, tinykv = session.launcher, session.tinykv
+    with launcher.single(tinykv, *directives) if nodes == 1 else launcher.cluster(tinykv, directives=directives) as group:
         if regions > 1:
             shard(group, regions // nodes)
         if (found := int(group.leader.info("raft")["raft_regions"])) != regions:

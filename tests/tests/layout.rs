@@ -52,7 +52,8 @@ const MAY_USE: &[(&str, &[(&str, &str)])] = &[
         &[
             ("playground", "temporary cluster"),
             ("temporary", "cluster"),
-            ("admin", "transfer sharding cluster"),
+            ("admin", "standby transfer sharding cluster"),
+            ("standby", "transfer cluster"),
             ("transfer", "cluster"),
             ("sharding", ""),
             ("cluster", ""),

@@ -89,9 +89,10 @@ pub struct Report {
     /// the primary site, once all votes of this node's Regions are there. Empty during a switchover
     #[prost(string, tag = "2")]
     pub primary: ::prost::alloc::string::String,
-    /// the fields from here on answer only a promotion
+    /// after a notice, only the newest stored one
     #[prost(message, repeated, tag = "3")]
     pub points: ::prost::alloc::vec::Vec<Point>,
+    /// the fields from here on answer only a promotion
     #[prost(message, optional, tag = "4")]
     pub promised: ::core::option::Option<Ballot>,
     #[prost(message, optional, tag = "5")]

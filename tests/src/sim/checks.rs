@@ -141,8 +141,8 @@ impl Record {
         self.entries.clear();
     }
 
-    /// Forgets what has happened after a point. Returns the terms of the entries that are lost.
-    pub(super) fn go_back_to(&mut self, point: &Point) -> BTreeMap<(RegionId, u64), u64> {
+    /// Forgets what has happened after a point. Returns the lost entries that have requests of clients.
+    pub(super) fn go_back_to(&mut self, point: &Point) -> BTreeMap<(RegionId, u64), Bytes> {
         (self.shards, self.members) = Default::default();
         let is_later = |(region, index): &(RegionId, u64), _: &mut Committed| {
             point
@@ -151,14 +151,14 @@ impl Record {
                 .is_none_or(|it| *index > it.index)
         };
         let lost = self.entries.extract_if(.., is_later);
-        // The new cluster may give the id of a later Region to another one.
-        let lost = lost.filter(|((region, _), _)| point.marks.contains_key(&region.get()));
-        lost.map(|(place, it)| (place, it.term)).collect()
+        let lost =
+            lost.filter_map(|(place, it)| Some((place, it.data.filter(|_| it.sent_ns > 0)?)));
+        lost.collect()
     }
 
-    /// The term of an executed entry.
-    pub(super) fn term_at(&self, place: (RegionId, u64)) -> Option<u64> {
-        self.entries.get(&place).map(|it| it.term)
+    /// The data of an executed entry.
+    pub(super) fn data_at(&self, place: (RegionId, u64)) -> Option<Bytes> {
+        self.entries.get(&place)?.data.clone()
     }
 }
 
@@ -385,7 +385,12 @@ impl Scene {
 impl Store {
     /// Checks an entry that a replica executes.
     pub(super) fn check_entry(&self, region: RegionId, entry: &Entry) {
-        if !self.is_foreign() {
+        // A promoted site executes the old cluster's changes of members as empty entries.
+        let is_replaced = entry.data.is_empty()
+            && self
+                .members(region)
+                .is_some_and(|it| entry.index < it.promoted_at.get());
+        if !self.is_foreign() && !is_replaced {
             self.scene.check_entry(region, entry);
         }
     }

@@ -184,9 +184,7 @@ impl World {
             !root.is_sharded() || (root.map().is_balanced && root.map().region_ids().all(has))
         };
         let site = self.site(true);
-        self.wait_for("the standby site is ready", || {
-            site.iter().all(|id| is_ready(*id))
-        });
+        self.wait_for("the standby site is ready", || site.iter().all(|id| is_ready(*id)) && self.plan(&site).is_ok());
     }
 
     /// Logs the entry that exchanges the sites.
@@ -227,22 +225,13 @@ impl World {
             scene.remove_node(StoreId(lost));
         }
         self.repair();
+        site.iter().for_each(|id| self.slow_disk(*id, 1));
         self.run_ms(3_000);
         let stores = scene.running();
         if stores[0].statuses().iter().all(|it| it.leader.is_some()) {
             return false;
         }
-        let reports = Vec::from_iter(stores.iter().map(|it| (it.id, it.standby_report())));
-        let stored = reports
-            .iter()
-            .flat_map(|(_, it)| &it.points)
-            .map(order)
-            .max();
-        let mut promotion = plan::choose(&reports).unwrap_or_default();
-        assert!(
-            promotion.point.as_ref().map(order) >= stored,
-            "the standby site cannot be promoted to its point: {reports:#?}"
-        );
+        let mut promotion = (self.plan(site)).unwrap_or_else(|it| panic!("the standby site cannot be promoted to its point: {it:?}"));
         let address = |id: &u64| StoreAddress {
             store_id: *id,
             ..StoreAddress::default()
@@ -269,14 +258,20 @@ impl World {
         self.restart_all();
         self.elect();
         self.come_to_rest();
-        for (place, term) in lost {
-            assert_ne!(
-                scene.record.borrow().term_at(place),
-                Some(term),
+        for (place, data) in lost {
+            assert!(
+                scene.record.borrow().data_at(place) != Some(data),
                 "an entry after the point is back: {place:?}"
             );
         }
         true
+    }
+
+    /// The promotion to the newest point that one of these nodes has stored, or else their reports.
+    fn plan(&self, site: &[u64]) -> Result<Promotion, Vec<(StoreId, Report)>> {
+        let reports = Vec::from_iter(site.iter().map(|id| (StoreId(*id), self.store(*id).standby_report())));
+        let stored = reports.iter().flat_map(|(_, it)| &it.points).map(order).max();
+        plan::choose(&reports).filter(|it| it.point.as_ref().map(order) >= stored).ok_or(reports)
     }
 
     fn promote_through_power_cuts(&self, id: u64, promotion: &Promotion) {

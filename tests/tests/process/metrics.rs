@@ -251,7 +251,8 @@ fn a_drained_node_leads_nothing_and_is_not_ready_but_serves_its_clients() {
     let mut client = cluster.nodes[(drained + 1) % 3].client();
     until("the stop is noticed", || {
         client
-            .text(&["RAFT.INFO", "TEXT"])
+            .lines(&["RAFT.INFO", "TEXT"])
+            .concat()
             .contains("does not answer")
             .then_some(())
     });

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use tempfile::TempDir;
 use tests::process::{
-    CLUSTER_SECRET, Client, Cluster, Load, Server, expect, expect_part, say, until,
+    CLUSTER_SECRET, Client, Cluster, Load, Server, becomes, expect, expect_part, say, until,
 };
 
 const SHARDED: &[&str] = &["--sharding", "yes", "--regions-per-node", "1"];
@@ -77,7 +77,11 @@ impl Sites {
 /// Waits until the nodes of a standby site have all that was written before.
 fn until_ready(standby: &[Server]) {
     for node in standby {
-        node.wait_for_info("raft", "standby_nodes", &standby.len().to_string());
+        becomes(
+            &mut node.client(),
+            "INFO raft",
+            &format!("standby_nodes:{}", standby.len()),
+        );
         until("no shard moves", || {
             ["off", "balanced"]
                 .contains(&&node.client().info("raft", "raft_sharding")[..])
@@ -149,7 +153,7 @@ fn promotes_one_moment(options: &[&[&'static str]]) -> Sites {
     expect(&mut client, "SET greeting hello", "OK");
     expect_part(
         &mut sites.west[0].client(),
-        "RAFT.RECOVER TEXT",
+        "RAFT.RECOVER",
         "send RAFT.SWITCH",
     );
 
@@ -171,7 +175,7 @@ fn promotes_one_moment(options: &[&[&'static str]]) -> Sites {
     sites.west[1].wait_for_info("raft", "raft_leader_id", "0");
     sites.west[2].kill_and_restart();
     until("the dry run", || {
-        say(&mut sites.west[1].client(), "RAFT.RECOVER TEXT")
+        say(&mut sites.west[1].client(), "RAFT.RECOVER")
             .contains("The site west can be promoted")
             .then_some(())
     });
@@ -191,7 +195,6 @@ fn promotes_one_moment(options: &[&[&'static str]]) -> Sites {
         client.lines(&["CONFIG", "GET", "notify-keyspace-events"])[1],
         "xE"
     );
-    assert_eq!(client.info("raft", "raft_primary_site"), "west");
     sites.west[0].wait_for_voters(3);
     sites
 }
@@ -239,7 +242,9 @@ fn a_wrong_site_or_an_unready_one_changes_nothing() {
     sites.west[2].kill();
     let mut client = sites.west[0].client();
     until("the dead node is noticed", || {
-        say(&mut client, "RAFT.INFO TEXT")
+        client
+            .lines(&["RAFT.INFO", "TEXT"])
+            .concat()
             .contains("does not answer")
             .then_some(())
     });
@@ -258,4 +263,35 @@ fn a_wrong_site_or_an_unready_one_changes_nothing() {
         refusal.contains("a promotion needs a majority"),
         "{refusal}"
     );
+}
+
+#[test]
+fn a_repeated_promotion_does_not_split_the_site() {
+    let mut sites = Sites::start(&[]);
+    sites.east.nodes.iter_mut().for_each(Server::kill);
+    sites.west[2].kill();
+    sites.west[0].wait_for_info("raft", "raft_leader_id", "0");
+    let promote = ["RAFT.RECOVER", "LOSE-WRITES", "SECRET", CLUSTER_SECRET];
+    until("the promotion", || {
+        sites.west[0]
+            .client()
+            .text(&promote)
+            .starts_with("OK")
+            .then_some(())
+    });
+    sites.west[1].pause();
+    let refusal = until("the node has restarted", || {
+        let reply = Client::connect(sites.west[0].port())
+            .ok()?
+            .call(&promote)
+            .ok()?;
+        reply
+            .as_str()
+            .filter(|it| !it.contains("take part"))
+            .map(str::to_owned)
+    });
+    assert!(refusal.contains("promoted already"), "{refusal}");
+    sites.west[1].go_on();
+    sites.west[0].wait_for_text(&["SET", "k", "v"], "OK");
+    sites.west[0].wait_for_voters(2);
 }

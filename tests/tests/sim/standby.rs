@@ -114,29 +114,31 @@ fn the_sites_switch_without_a_loss_and_survive_a_loss_meanwhile() {
     }
 }
 
-fn assert_promotion_notices(sabotage: Sabotage, disk_ms: u64) {
-    assert_noticed_in(0..6, NO_POINT, |seed| {
+fn assert_promotion_notices(sabotage: Sabotage, hang_ms: u64) {
+    let scenario = |seed, sabotage| {
         let world = two_sites(seed, sabotage);
         let west = world.site(true);
         west.iter()
-            .for_each(|store| world.slow_disk(*store, disk_ms));
+            .for_each(|store| world.hang_disk(*store, hang_ms));
         world.run_ms(1_500);
         lose_all_but(&world, &west, true);
         world.promote(&west);
-    });
+    };
+    scenario(0, Sabotage::None);
+    assert_noticed_in(0..6, NO_POINT, |seed| scenario(seed, sabotage));
 }
 
 #[test]
 fn checkpoints_beyond_the_point_are_noticed() {
-    assert_promotion_notices(Sabotage::CheckpointBeyondPoint, 1);
+    assert_promotion_notices(Sabotage::CheckpointBeyondPoint, 0);
 }
 
 #[test]
 fn a_point_that_is_not_synced_is_noticed() {
-    assert_promotion_notices(Sabotage::CompleteUnsyncedCut, 800);
+    assert_promotion_notices(Sabotage::CompleteUnsyncedCut, 5_000);
 }
 
 #[test]
 fn checkpoints_that_advance_before_the_point_is_stored_are_noticed() {
-    assert_promotion_notices(Sabotage::AdvanceBeforeStoringPoint, 1);
+    assert_promotion_notices(Sabotage::AdvanceBeforeStoringPoint, 0);
 }

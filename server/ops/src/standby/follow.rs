@@ -111,7 +111,8 @@ pub async fn answer(shared: &Arc<Shared>, query: Query) -> anyhow::Result<Report
     match query.of.context("this node does not know the query")? {
         Of::Notice(notice) => {
             take_notice(shared, notice).await?;
-            return Ok(report(shared));
+            let points = Vec::from_iter(shared.standby.state().points.pop());
+            return Ok(Report { points, ..report(shared) });
         }
         Of::Prepare(ballot) => {
             change(shared, move |state| {

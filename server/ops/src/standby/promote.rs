@@ -4,6 +4,7 @@
 //! restarts, and carries it out ([`crate::cluster::promotion`]).
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use node::services::Shared;
 use os::logging::{list, named};
@@ -19,13 +20,25 @@ use super::follow::rank;
 use super::{ask, ask_each, own_site, plan};
 use crate::transfer::backup::time;
 
+/// How long a silent node is asked again. One that is left out must copy everything later.
+const PATIENCE: Duration = Duration::from_millis(1500);
+
 /// The way out if the site cannot be promoted.
 const ALONE: &str = "If that is impossible, restore a backup, or let one node go on by itself: see RAFT.RECOVER ALONE TEXT";
 
-/// Whether RAFT.RECOVER on this node means a promotion: it is a standby, or was one when an unfinished switchover began.
+/// Whether RAFT.RECOVER on this node means a promotion: it is a standby, or was one when an unfinished switchover or promotion began.
 pub(crate) fn applies(shared: &Shared) -> bool {
     let members = shared.regions.root().members();
-    members.is_standby(shared.store.id) || members.is_switching() || shared.standby.hold.is_on()
+    members.is_standby(shared.store.id)
+        || members.is_switching()
+        || shared.standby.hold.is_on()
+        || awaits_first_leader(shared)
+}
+
+/// A repeated command must not make this node leave the site that is just starting.
+fn awaits_first_leader(shared: &Shared) -> bool {
+    let status = shared.regions.root().status();
+    status.members.promoted_at.get() > 0 && status.last_index <= status.members.promoted_at
 }
 
 /// The nodes of this site, and the answers of a majority of them.
@@ -36,7 +49,11 @@ struct Survey {
 
 impl Survey {
     async fn take(shared: &Arc<Shared>, ballot: Ballot) -> Result<Self, String> {
-        if shared.regions.each().iter().all(|it| it.leader().is_some()) {
+        if awaits_first_leader(shared) {
+            return Err(format!(
+                "this site is promoted already, and serves once a majority of its nodes has restarted. {ALONE}"
+            ));
+        } else if shared.regions.each().iter().all(|it| it.leader().is_some()) {
             return Err(
                 "the primary site still has leaders, so nothing is lost: send RAFT.SWITCH to take over without losing a write. If that \
                  site has just failed, try again in a few seconds"
@@ -44,7 +61,12 @@ impl Survey {
             );
         }
         let site = own_site(shared);
-        let mut reports = ask_each(shared, &site, &Of::Prepare(ballot)).await;
+        let (question, begun) = (Of::Prepare(ballot), Instant::now());
+        let mut reports = ask_each(shared, &site, &question).await;
+        while reports.len() < site.len() && begun.elapsed() < PATIENCE {
+            tokio::time::sleep(PATIENCE / 20).await;
+            reports = ask_each(shared, &site, &question).await;
+        }
         if let Some((store, _)) = reports.iter().find(|(_, it)| it.is_replaying) {
             return Err(format!(
                 "node {store} is still applying its log: try again in a moment"

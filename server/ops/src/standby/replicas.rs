@@ -62,7 +62,7 @@ pub fn report(
         false => LogIndex(0),
     };
     let stored = match facts.syncs {
-        true => status.synced_index.max(status.checkpoint_index),
+        true => status.synced_index.max(status.applied_index),
         false => status.last_index,
     };
     ReplicaReport {

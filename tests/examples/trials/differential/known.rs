@@ -49,10 +49,10 @@ const KNOWN: &[(&[Other], &str, Rule)] = &[
     })),
     // Later versions have corrected a trim that stops early, and the sum with 0 times infinity.
     (REDIS, "XTRIM XADD", Rule::Avoid(|command| has_word(command, "ACKED") && has_word(command, "MAXLEN"))),
-    (BOTH, "ZINTER ZINTERSTORE", Rule::Avoid(|command| {
-        let weights = command.iter().skip_while(|arg| !arg.eq_ignore_ascii_case(b"WEIGHTS"));
-        let mut numbers = weights.filter_map(|arg| str::from_utf8(arg).ok()?.parse::<f64>().ok());
-        numbers.any(|it| it == 0.0 || it.is_infinite())
+    (BOTH, "ZINTERSTORE", Rule::Avoid(has_extreme_weight)),
+    (BOTH, "ZINTER", Rule::Allow(|command, ours, theirs| {
+        let lengths = ours.as_slice().zip(theirs.as_slice());
+        has_extreme_weight(command) && lengths.is_some_and(|(ours, theirs)| ours.len() == theirs.len())
     })),
     // Both take a huge index for a small one.
     (BOTH, "LSET", Rule::Avoid(|command| command.iter().filter_map(|arg| integer(arg)).any(|it| i32::try_from(it).is_err()))),
@@ -95,6 +95,14 @@ const KNOWN: &[(&[Other], &str, Rule)] = &[
     (REDIS, "VADD VSIM VRANDMEMBER", Rule::Avoid(super::vector_sets::is_avoided)),
     (REDIS, "VADD VREM VSETATTR VSIM VCARD VDIM VINFO VISMEMBER VEMB VGETATTR VLINKS VRANDMEMBER VRANGE", Rule::Allow(super::vector_sets::same)),
 ];
+
+fn has_extreme_weight(command: &Command) -> bool {
+    let weights = command
+        .iter()
+        .skip_while(|arg| !arg.eq_ignore_ascii_case(b"WEIGHTS"));
+    let mut numbers = weights.filter_map(|arg| str::from_utf8(arg).ok()?.parse::<f64>().ok());
+    numbers.any(|it| it == 0.0 || it.is_infinite())
+}
 
 const HASH_EXPIRE: &str = "HEXPIRE HPEXPIRE HEXPIREAT HPEXPIREAT";
 

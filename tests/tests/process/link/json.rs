@@ -154,6 +154,7 @@ fn the_setting_of_the_primary_decides_whether_paths_are_created() {
 
     // Redis also passes on a JSON.MSET that has skipped a path.
     primary.state().refuses = vec!["CONFIG"];
+    say(copy, "REPLICAOF NO ONE");
     follow(copy, &primary);
     primary.write("JSON.SET k $ {}; JSON.MSET k $.c 1 k $.a.b 1");
     assert_stops(copy, "json-auto-create-deep-paths");

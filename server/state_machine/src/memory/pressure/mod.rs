@@ -83,6 +83,8 @@ struct RegionPressure {
     gauge: Arc<Gauge>,
     usage: RegionUsage,
     is_moving: bool,
+    /// The blessed keys, and the others that may be evicted.
+    keys: (u64, u64),
     oversized: Oversized,
 }
 
@@ -103,6 +105,12 @@ impl Oversized {
             has_unevictable: oversized().any(|it| !it.is_evictable),
         }
     }
+}
+
+/// As in Redis, blessed keys may exceed the limit by a quarter. A few other keys do not count: a writer may add them with each request.
+fn is_full_of_blessed(over: u64, limit: u64, (blessed, others): (u64, u64)) -> bool {
+    const FEW_KEYS: u64 = 16;
+    over > limit / 4 && blessed > 0 && others <= FEW_KEYS
 }
 
 impl Default for Pressure {
@@ -199,7 +207,8 @@ impl Pressure {
                         && data.few_evictable_bytes().is_some_and(|it| over > it)
                 }
             };
-            let is_full = over > 0 && (!data.has_victims() || are_too_few());
+            let is_blessed = || is_full_of_blessed(over, limit, data.blessed_and_other_keys());
+            let is_full = over > 0 && (!data.has_victims() || are_too_few() || is_blessed());
             let part = part.max(oversized.has_evictable.into());
             (self.own).set(limit, over, part, is_full || oversized.has_unevictable);
         }
@@ -223,6 +232,9 @@ impl Pressure {
             own.usage.intake_bytes += bytes.saturating_sub(own.usage.bytes);
             (own.usage.bytes, own.usage.evictable_bytes) = (bytes, evictable_bytes);
             (own.is_moving, own.oversized) = (is_moving, oversized);
+            if self.is_over() {
+                own.keys = data.blessed_and_other_keys();
+            }
         }
         let limit = data.max_bytes().unwrap_or(u64::MAX);
         let split = MemorySplit::new(limit, regions.iter().map(|it| it.usage));
@@ -241,8 +253,9 @@ impl Pressure {
             } else {
                 0
             };
+            let keys = (regions.iter()).fold((0, 0), |sum, it| (sum.0 + it.keys.0, sum.1 + it.keys.1));
             let is_full =
-                split.is_full(tolerated) || regions.iter().any(|it| it.oversized.has_unevictable);
+                split.is_full(tolerated) || is_full_of_blessed(over, limit, keys) || regions.iter().any(|it| it.oversized.has_unevictable);
             for region in regions.iter() {
                 let part = split.part(region.usage, data.spare_bytes());
                 let part = part.max(region.oversized.has_evictable.into());

@@ -147,6 +147,15 @@ impl Limit<'_> {
         }
     }
 
+    /// The number of blessed keys, and the least number of other keys that the policy allows to be evicted.
+    pub fn blessed_and_other_keys(self) -> (u64, u64) {
+        let databases = self.dataset.databases.iter();
+        databases.fold((0, 0), |(blessed, others), it| {
+            let own = it.blessed.len() as u64;
+            (blessed + own, others + self.evictable_keys(it).saturating_sub(own))
+        })
+    }
+
     /// An estimate of the bytes of the keys that the policy allows to be evicted.
     pub fn evictable_bytes(self) -> u64 {
         if !self.dataset.cache().evicts() || self.dataset.shard.slots().is_empty() {
