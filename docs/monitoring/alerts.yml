@@ -102,11 +102,11 @@ groups:
           summary: "Backups of {{ $labels.instance }} fail or are late."
           description: INFO persistence has the reason in backup_problem.
       - alert: TinyKVStandbyBehind
-        expr: tinykv_standby_lag_milliseconds > 10000 or tinykv_standby_copying > 0
+        expr: tinykv_standby_lag_milliseconds > 10000 or tinykv_standby_not_ready > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} reports that the standby site is behind, or has no whole copy."
+          summary: "{{ $labels.instance }} reports that the standby site is behind, or cannot be promoted."
           description: Check the nodes of the standby site, and the link between the sites. INFO raft has standby_status and standby_lag_ms.
       - alert: TinyKVChangeConsumerBehind
         expr: tinykv_change_stream_lag / tinykv_change_stream_max_length > 0.5

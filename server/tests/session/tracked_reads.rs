@@ -19,7 +19,7 @@ const READS: &[(&str, &[&str])] = &[
             "GET k", "GETRANGE k 0 1", "SUBSTR k 0 1", "STRLEN k", "MGET none k", "LCS none k", "DUMP k", "EXISTS none k", "TOUCH k",
             "TYPE k", "TTL k", "PTTL k", "EXPIRETIME k", "PEXPIRETIME k", "OBJECT ENCODING k", "OBJECT FREQ k", "OBJECT IDLETIME k",
             "OBJECT REFCOUNT k", "MEMORY USAGE k", "GETBIT k 0", "BITCOUNT k", "BITPOS k 1", "BITFIELD_RO k GET u8 0", "DIGEST k",
-            "BITRANGEINTARRAY k 0 -1",
+            "BITRANGEINTARRAY k 0 -1", "BLESS GET k",
         ],
     ),
     // The first PFCOUNT of one key writes its estimate, and the next one only reads it.

@@ -184,7 +184,9 @@ impl World {
             !root.is_sharded() || (root.map().is_balanced && root.map().region_ids().all(has))
         };
         let site = self.site(true);
-        self.wait_for("the standby site is ready", || site.iter().all(|id| is_ready(*id)) && self.plan(&site).is_ok());
+        self.wait_for("the standby site is ready", || {
+            site.iter().all(|id| is_ready(*id)) && self.plan(&site).is_ok()
+        });
     }
 
     /// Logs the entry that exchanges the sites.
@@ -231,7 +233,9 @@ impl World {
         if stores[0].statuses().iter().all(|it| it.leader.is_some()) {
             return false;
         }
-        let mut promotion = (self.plan(site)).unwrap_or_else(|it| panic!("the standby site cannot be promoted to its point: {it:?}"));
+        let mut promotion = (self.plan(site)).unwrap_or_else(|it| {
+            panic!("the standby site cannot be promoted to its point: {it:?}")
+        });
         let address = |id: &u64| StoreAddress {
             store_id: *id,
             ..StoreAddress::default()
@@ -252,7 +256,9 @@ impl World {
                 false => self.promote_through_power_cuts(id, &promotion),
             }
             self.with_node(id, |node| {
-                (node.cluster_id, node.standby) = (PROMOTED_ID, StandbyState::default())
+                (node.cluster_id, node.standby) = (PROMOTED_ID, StandbyState::default());
+                // An emptied node keeps its id.
+                node.is_lost = false;
             });
         }
         self.restart_all();
@@ -269,9 +275,18 @@ impl World {
 
     /// The promotion to the newest point that one of these nodes has stored, or else their reports.
     fn plan(&self, site: &[u64]) -> Result<Promotion, Vec<(StoreId, Report)>> {
-        let reports = Vec::from_iter(site.iter().map(|id| (StoreId(*id), self.store(*id).standby_report())));
-        let stored = reports.iter().flat_map(|(_, it)| &it.points).map(order).max();
-        plan::choose(&reports).filter(|it| it.point.as_ref().map(order) >= stored).ok_or(reports)
+        let reports = Vec::from_iter(
+            site.iter()
+                .map(|id| (StoreId(*id), self.store(*id).standby_report())),
+        );
+        let stored = reports
+            .iter()
+            .flat_map(|(_, it)| &it.points)
+            .map(order)
+            .max();
+        plan::choose(&reports)
+            .filter(|it| it.point.as_ref().map(order) >= stored)
+            .ok_or(reports)
     }
 
     fn promote_through_power_cuts(&self, id: u64, promotion: &Promotion) {

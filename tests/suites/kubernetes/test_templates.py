@@ -41,6 +41,16 @@ def test_lint() -> None:
     run("helm", "lint", "--strict", CHART, "-f", EVERYTHING)
 
 
+def test_a_standby_site_joins_the_other_release() -> None:
+    values = "site=west,join={east-0.east-nodes.web.svc,east-1.east-nodes.web.svc},auth.existingSecret=east"
+    other_site = "networkPolicy.enabled=true,networkPolicy.otherSite[0].ipBlock.cidr=10.0.0.0/16"
+    objects = render("--set", values, "--set", other_site)
+    args, env = server(objects)["args"], {it["name"]: it.get("value") for it in server(objects)["env"]}
+    assert args[args.index("--site") + 1] == "west"
+    assert env["TINYKV_JOIN"] == "east-0.east-nodes.web.svc east-1.east-nodes.web.svc"
+    assert {"ipBlock": {"cidr": "10.0.0.0/16"}} in objects["NetworkPolicy"]["spec"]["ingress"][0]["from"]
+
+
 def test_the_manifest_is_current() -> None:
     made = run(PACKAGING / "chart", "manifest")
     assert (PACKAGING / "kubernetes.yaml").read_text() == made, "run packaging/chart manifest >packaging/kubernetes.yaml"
@@ -257,6 +267,9 @@ def test_objects_for_other_operators_fit_the_pods() -> None:
         (r"podLabels.app\.kubernetes\.io/name=a", "Remove it from podLabels"),
         ("config.shard-replicas=3", "mode=placed"),
         ("config.requirepass=a", "values of auth"),
+        ("config.site=a", "values join and site"),
+        ("join={a.svc}", "With join, set site"),
+        ("fullnameOverride=a,site=b,auth.existingSecret=a,join={a-0.a-nodes}", "different names"),
     ],
 )
 def test_it_refuses(values: str, advice: str) -> None:

@@ -244,15 +244,23 @@ fn a_blessed_key_outlasts_eviction_and_a_failover() {
 #[test]
 fn blessed_keys_exceed_the_limit_only_by_a_quarter() {
     for sharding in ["no", "yes"] {
-        let (server, _dir) = Server::start_temporary(&[&CACHE[..], &["--sharding", sharding]].concat());
+        let (server, _dir) =
+            Server::start_temporary(&[&CACHE[..], &["--sharding", sharding]].concat());
         let (mut client, value) = (server.client(), "x".repeat(VALUE_BYTES));
         let keys = Vec::from_iter((0..20).map(|it| it.to_string()));
         for key in &keys {
             assert_eq!(client.text(&["SET", key, ""]), "OK");
             assert_eq!(client.text(&["BLESS", "SET", key, "NO-EVICT"]), "1");
         }
-        let mut replies = keys.iter().cycle().take(KEYS).map(|key| client.text(&["APPEND", key, &value]));
-        assert!(replies.any(|it| it.starts_with("OOM")), "sharding {sharding}");
+        let mut replies = keys
+            .iter()
+            .cycle()
+            .take(KEYS)
+            .map(|key| client.text(&["APPEND", key, &value]));
+        assert!(
+            replies.any(|it| it.starts_with("OOM")),
+            "sharding {sharding}"
+        );
         assert_eq!(client.text(&["DBSIZE"]), "20");
         for key in &keys {
             assert_eq!(client.text(&["BLESS", "CLEAR", key, "NO-EVICT"]), "1");

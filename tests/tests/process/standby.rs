@@ -225,6 +225,38 @@ fn a_sharded_memory_only_site_is_promoted_with_its_keys() {
 }
 
 #[test]
+fn two_promotions_at_once_make_one_cluster() {
+    let mut sites = Sites::start(&[]);
+    sites.east.nodes.iter_mut().for_each(Server::kill);
+    let promote = ["RAFT.RECOVER", "LOSE-WRITES", "SECRET", CLUSTER_SECRET];
+    let is_over = |it: &str| {
+        ["OK", "promoted already", "no majority is lost"]
+            .iter()
+            .any(|part| it.contains(part))
+    };
+    std::thread::scope(|scope| {
+        for port in sites.west.iter().map(Server::port) {
+            scope.spawn(move || {
+                until("the promotion", || {
+                    let reply = Client::connect(port).ok()?.call(&promote).ok()?;
+                    reply.as_str().filter(|it| is_over(it)).map(drop)
+                });
+            });
+        }
+    });
+    for (count, node) in (1..).zip(&sites.west) {
+        until("the node serves", || {
+            let reply = Client::connect(node.port())
+                .ok()?
+                .call(&["SET", &format!("key:{count}"), "1"])
+                .ok()?;
+            (!reply.is_error()).then_some(())
+        });
+        assert_eq!(node.client().text(&["DBSIZE"]), count.to_string());
+    }
+}
+
+#[test]
 fn a_wrong_site_or_an_unready_one_changes_nothing() {
     let mut sites = Sites::start(&[]);
     let through = format!("127.0.0.1:{}", sites.east.nodes[0].port());
@@ -255,7 +287,11 @@ fn a_wrong_site_or_an_unready_one_changes_nothing() {
     );
     assert_eq!(client.info("raft", "raft_primary_site"), "east");
 
+    expect_part(&mut client, "RAFT.TRANSFER_LEADER 4", "send RAFT.SWITCH");
+    expect_part(&mut client, "CONFIG SET site east", "immutable");
+
     sites.west[1].kill();
+    sites.east.nodes[0].wait_for_info("raft", "standby_status", "unreachable");
     sites.east.nodes.iter_mut().for_each(Server::kill);
     client.wait_for_info("raft", "raft_leader_id", "0");
     let refusal = client.error(&["RAFT.RECOVER", "LOSE-WRITES", "SECRET", CLUSTER_SECRET]);

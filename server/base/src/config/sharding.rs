@@ -91,7 +91,6 @@ pub const ROWS: &[Directive] = &[
          has all data, but no vote. The site is fixed when the node joins. Nodes without a site belong to the site `main`. See \
          docs/standby.md.",
     )
-    .per_node()
     .own(),
     Directive::new(
         "ordered-pipelines",

@@ -40,30 +40,61 @@ pub struct Standby {
 pub struct StandbyFigures {
     /// The age of the data that a promotion would yield.
     pub lag_ms: u64,
-    /// Whether a promotion is possible.
-    pub is_ok: bool,
+    /// Whether it could be promoted.
+    pub status: StandbyStatus,
+}
+
+/// Whether the standby site could be promoted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StandbyStatus {
+    /// It could.
+    Ok,
+    /// It has no whole copy.
+    Copying,
+    /// This node reaches no majority of its nodes.
+    Unreachable,
+}
+
+impl StandbyStatus {
+    /// As INFO prints it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Copying => "copying",
+            Self::Unreachable => "unreachable",
+        }
+    }
 }
 
 impl StandbyFigures {
     /// `None` without a standby site.
     pub fn of(shared: &Shared) -> Option<Self> {
-        let has_standby = shared.regions.root().members().has_standby();
+        let members = shared.regions.root().members();
+        let reached = members
+            .at_site(true)
+            .filter(|it| shared.store.reaches(it.store));
         let (notice, since_ms) = &*shared.standby.notice.lock();
         let now_ms = shared.store.time.unix_now_ms();
         let known_ms = notice.point.as_ref().map_or(*since_ms, |it| it.unix_ms);
-        has_standby.then(|| Self {
+        members.has_standby().then(|| Self {
             lag_ms: if known_ms > 0 {
                 now_ms.saturating_sub(known_ms)
             } else {
                 0
             },
-            is_ok: notice.is_intact,
+            status: match notice.is_intact {
+                _ if reached.count() <= members.at_site(true).count() / 2 => {
+                    StandbyStatus::Unreachable
+                }
+                true => StandbyStatus::Ok,
+                false => StandbyStatus::Copying,
+            },
         })
     }
 
-    /// The status as INFO prints it.
-    pub fn status(self) -> &'static str {
-        if self.is_ok { "ok" } else { "copying" }
+    /// Whether an operator should look at it.
+    pub fn needs_attention(self) -> bool {
+        self.status != StandbyStatus::Ok || self.lag_ms >= MOST_LAG_MS
     }
 }
 

@@ -29,11 +29,28 @@ static CANNOT_STORE: Recurring = Recurring::new();
 
 /// Follows this node's role, for as long as the future is polled.
 pub(super) async fn run(shared: &Arc<Shared>) -> ! {
-    let mut waits = Waits::default();
+    let (mut waits, mut directive) = (
+        Waits::default(),
+        Some(shared.store.config.load().site.clone()),
+    );
     loop {
         let status = shared.regions.root().status();
         let members = &status.members;
-        let is_primary = !members.is_standby(shared.store.id);
+        let (is_primary, joined) = (
+            !members.is_standby(shared.store.id),
+            members.site_of(shared.store.id),
+        );
+        let is_known = members.get(shared.store.id).is_some()
+            && !joined.is_empty()
+            && status.applied_index >= status.commit_index;
+        if let Some(site) = directive
+            .take_if(|_| is_known)
+            .filter(|it| !it.is_empty() && it != joined)
+        {
+            tracing::warn!(
+                "site {site} is ignored: this node has joined the site {joined}. Correct the directive"
+            );
+        }
         let distant = members.at_site(true).filter(|_| is_primary);
         *shared.standby.distant.write() = distant.map(|it| it.store).collect();
         note_sites(
@@ -112,7 +129,10 @@ pub async fn answer(shared: &Arc<Shared>, query: Query) -> anyhow::Result<Report
         Of::Notice(notice) => {
             take_notice(shared, notice).await?;
             let points = Vec::from_iter(shared.standby.state().points.pop());
-            return Ok(Report { points, ..report(shared) });
+            return Ok(Report {
+                points,
+                ..report(shared)
+            });
         }
         Of::Prepare(ballot) => {
             change(shared, move |state| {

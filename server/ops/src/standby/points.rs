@@ -116,7 +116,10 @@ impl Points {
     pub fn is_intact(&self, point: &Point) -> Option<bool> {
         // The checkpoints of a node without any point may pass this one at any moment.
         let stays = |heard: &Heard| !point.is_sharded || !heard.report.points.is_empty();
-        let is_held = |(id, mark): (&u64, &Mark)| self.replicas(*id).any(|(heard, it)| stays(heard) && holds(it, *mark));
+        let is_held = |(id, mark): (&u64, &Mark)| {
+            self.replicas(*id)
+                .any(|(heard, it)| stays(heard) && holds(it, *mark))
+        };
         (!self.nodes.is_empty()).then(|| point.marks.iter().all(is_held))
     }
 
@@ -202,10 +205,17 @@ pub(super) mod tests {
         assert_eq!(points.is_intact(&point), None);
         points.note(StoreId(4), Some(node(&[(1, 12), (11, 12)])));
         assert_eq!(points.is_intact(&point), Some(false));
-        let has_point = |report| Report { points: vec![point.clone()], ..report };
+        let has_point = |report| Report {
+            points: vec![point.clone()],
+            ..report
+        };
         points.note(StoreId(4), Some(has_point(node(&[(1, 12), (11, 12)]))));
         points.note(StoreId(5), Some(node(&[(11, 12), (10, 12)])));
-        assert_eq!(points.is_intact(&point), Some(false), "nothing holds its checkpoints");
+        assert_eq!(
+            points.is_intact(&point),
+            Some(false),
+            "nothing holds its checkpoints"
+        );
         points.note(StoreId(5), Some(has_point(node(&[(11, 12), (10, 12)]))));
         points.note(StoreId(5), None);
         assert_eq!(points.is_intact(&point), Some(true));

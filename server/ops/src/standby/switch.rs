@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use node::region::failure;
 use node::services::Shared;
-use node::services::standby::{MOST_LAG_MS, StandbyFigures};
+use node::services::standby::{MOST_LAG_MS, StandbyFigures, StandbyStatus};
 use raftstore::Members;
 use storage::proto::command::MemberAction;
 use storage::proto::standby::Notice;
@@ -79,7 +79,7 @@ fn check_ready(shared: &Shared, members: &Members) -> Result<(), String> {
     {
         return Err(format!("its nodes are still copying Region {id}"));
     }
-    match StandbyFigures::of(shared).filter(|it| it.is_ok) {
+    match StandbyFigures::of(shared).filter(|it| it.status == StandbyStatus::Ok) {
         None => Err("its standby_status is copying".to_owned()),
         Some(it) if it.lag_ms >= MOST_LAG_MS => Err(format!("it is {} s behind", it.lag_ms / 1000)),
         Some(_) => Ok(()),

@@ -7,24 +7,25 @@ use storage::proto::stats::Finding;
 use super::finding;
 use crate::health::report::Reports;
 use crate::services::Shared;
-use crate::services::standby::{MOST_LAG_MS, StandbyFigures};
+use crate::services::standby::{StandbyFigures, StandbyStatus};
 
 pub(super) fn of_standby(shared: &Shared) -> Vec<Finding> {
-    let found = StandbyFigures::of(shared).and_then(|figures| {
-        if !figures.is_ok {
-            return Some(finding(
-                "The standby site has no whole copy, so it cannot be promoted.",
-                "Wait while its nodes copy the data: RAFT.INFO on the leader shows their progress. A copy never ends if the link is \
-                 slower than the writes.",
-            ));
-        }
-        (figures.lag_ms >= MOST_LAG_MS).then(|| {
-            finding(
-                format!("The standby site is {} s behind.", figures.lag_ms / 1000),
-                "A promotion would lose the writes of that time. Check its nodes, and whether the link between the sites is down, or \
-                 slower than the writes.",
-            )
-        })
+    let figures = StandbyFigures::of(shared).filter(|it| it.needs_attention());
+    let found = figures.map(|figures| match figures.status {
+        StandbyStatus::Unreachable => finding(
+            "No majority of the standby site answers, so it may be impossible to promote it.",
+            "Check its nodes, and the link between the sites.",
+        ),
+        StandbyStatus::Copying => finding(
+            "The standby site has no whole copy, so it cannot be promoted.",
+            "Wait while its nodes copy the data: RAFT.INFO on the leader shows their progress. A copy never ends if the link is \
+             slower than the writes.",
+        ),
+        StandbyStatus::Ok => finding(
+            format!("The standby site is {} s behind.", figures.lag_ms / 1000),
+            "A promotion would lose the writes of that time. Check its nodes, and whether the link between the sites is slower than \
+             the writes.",
+        ),
     });
     found.into_iter().collect()
 }

@@ -15,7 +15,7 @@ use commands::script::lua_bytes;
 use keyspace::dataset::CACHE_SETTING;
 use node::health::findings;
 use node::region::Region;
-use node::services::standby::StandbyFigures;
+use node::services::standby::{StandbyFigures, StandbyStatus};
 use raftstore::{EXPIRE_ROUNDS_PER_SECOND, Role};
 use storage::proto::store::LinkState;
 
@@ -323,8 +323,7 @@ const RAFT: &[Row] = &[
     text("raft_primary_site", |f| f.raft().members.sites.primary.clone()).when(has_standby),
     number("standby_nodes", |f| f.raft().members.sites.standby_stores.len() as u64).when(has_standby)
         .metric("standby_nodes", "Members at the standby site."),
-    text("standby_status", |f| StandbyFigures::of(f.shared).map_or("", StandbyFigures::status).into()).when(has_standby),
-    metric("standby_copying", "1 while the standby site has no whole copy.", |f| StandbyFigures::of(f.shared).is_some_and(|it| !it.is_ok).into()),
+    text("standby_status", |f| StandbyFigures::of(f.shared).map_or("", |it| it.status.name()).into()).when(has_standby),
     number("standby_lag_ms", |f| StandbyFigures::of(f.shared).map_or(0, |it| it.lag_ms)).when(has_standby)
         .metric("standby_lag_milliseconds", "The age of the data that a promotion of the standby site would yield."),
     number("raft_waiting_clients", |f| f.each(|it| it.waiting().0 as u64).sum()),
@@ -370,6 +369,8 @@ const NOT_IN_INFO: &[Row] = &[
     metric("primary_link_up", "1 while the link to the primary is up.", |f| f.primary().is_some_and(|it| it.state() == LinkState::Up).into()),
     metric("replicas", "Redis replicas that are connected to this node.", |f| f.root().backlog().facts().map_or(0, |it| it.replicas.len() as u64)),
     metric("sharding_moving", "1 while slots have yet to move between Regions.", |f| (f.sharding() == Sharding::Moving).into()),
+    metric("standby_not_ready", "1 while the standby site has no whole copy, or no majority that answers.",
+        |f| StandbyFigures::of(f.shared).is_some_and(|it| it.status != StandbyStatus::Ok).into()),
     metric("raft_removed", "1 if this node was removed from its cluster.", |f| f.shared.regions.was_removed().into()),
     metric("raft_is_leader", "1 if this node leads.", |f| (f.raft().role == Role::Leader).into()),
     metric("raft_has_leader", "1 if this node knows the leader of every Region.", |f| f.rafts().all(|it| it.leader.is_some()).into()),

@@ -118,6 +118,11 @@ pub(super) async fn of_removal(shared: &Shared, store: StoreId) -> CommandResult
         _ => "It would succeed.".to_owned(),
     };
     let replacement = match member.voter && status.nodes > status.voters {
+        _ if status.members.is_standby(store)
+            && !standby_keeps_majority(shared, &status, store) =>
+        {
+            " The standby site could not be promoted then."
+        }
         true => " Then an observer takes its vote.",
         false => "",
     };
@@ -127,6 +132,16 @@ pub(super) async fn of_removal(shared: &Shared, store: StoreId) -> CommandResult
         then.text(),
         drain.map_or_else(String::new, |it| format!("First, {it}.\n"))
     ))
+}
+
+fn standby_keeps_majority(shared: &Shared, status: &Status, without: StoreId) -> bool {
+    let others = || {
+        status
+            .members
+            .at_site(true)
+            .filter(|it| it.store != without)
+    };
+    others().filter(|it| shared.store.reaches(it.store)).count() > others().count() / 2
 }
 
 /// The copies that other nodes have to make of a node's Regions.

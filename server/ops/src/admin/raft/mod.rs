@@ -217,6 +217,9 @@ fn successor(status: &Status, own: StoreId, wanted: Option<StoreId>) -> CommandR
     let observes = |store: StoreId| status.members.get(store).is_some_and(|it| it.observer);
     let may_follow = |store: &StoreId| is_voter(*store) && status.leader != Some(*store);
     match wanted {
+        Some(store) if status.members.is_standby(store) => Err(CommandError::reply(format!(
+            "ERR node {store} belongs to the standby site. To let that site lead, send RAFT.SWITCH to one of its nodes"
+        ))),
         Some(store) if observes(store) => Err(CommandError::reply(format!(
             "ERR node {store} observes the Root, and has no vote. To let it lead, give it the highest leader-priority"
         ))),

@@ -4,7 +4,7 @@ use base::config::peers::host_port;
 use node::health::copies::{CopyState, RegionCopies};
 use node::health::report::Reports;
 use node::services::Shared;
-use node::services::standby::{MOST_LAG_MS, StandbyFigures};
+use node::services::standby::{StandbyFigures, StandbyStatus};
 use os::logging::{counted, named};
 use storage::ids::{FIRST_REGION, StoreId};
 use storage::proto::stats::Report;
@@ -98,7 +98,7 @@ impl<'a> ClusterStatus<'a> {
         sentences.push(service);
         let standby = StandbyFigures::of(self.shared);
         sentences.extend(standby.map(|it| self.of_standby(it)));
-        let is_behind = standby.is_some_and(|it| !it.is_ok || it.lag_ms >= MOST_LAG_MS);
+        let is_behind = standby.is_some_and(StandbyFigures::needs_attention);
         (
             if is_behind && tone == "good" {
                 "warn"
@@ -112,9 +112,10 @@ impl<'a> ClusterStatus<'a> {
     fn of_standby(&self, figures: StandbyFigures) -> String {
         let members = self.shared.regions.root().members();
         let nodes = Vec::from_iter(members.at_site(true).map(|it| it.store));
-        let state = match figures.is_ok {
-            true => format!("{:.1} s behind", figures.lag_ms as f64 / 1000.0),
-            false => "still copying".to_owned(),
+        let state = match figures.status {
+            StandbyStatus::Ok => format!("{:.1} s behind", figures.lag_ms as f64 / 1000.0),
+            StandbyStatus::Copying => "still copying".to_owned(),
+            StandbyStatus::Unreachable => "without a majority that answers".to_owned(),
         };
         format!(
             "The standby site {} ({}) is {state}.",

@@ -253,9 +253,11 @@ impl Pressure {
             } else {
                 0
             };
-            let keys = (regions.iter()).fold((0, 0), |sum, it| (sum.0 + it.keys.0, sum.1 + it.keys.1));
-            let is_full =
-                split.is_full(tolerated) || is_full_of_blessed(over, limit, keys) || regions.iter().any(|it| it.oversized.has_unevictable);
+            let keys =
+                (regions.iter()).fold((0, 0), |sum, it| (sum.0 + it.keys.0, sum.1 + it.keys.1));
+            let is_full = split.is_full(tolerated)
+                || is_full_of_blessed(over, limit, keys)
+                || regions.iter().any(|it| it.oversized.has_unevictable);
             for region in regions.iter() {
                 let part = split.part(region.usage, data.spare_bytes());
                 let part = part.max(region.oversized.has_evictable.into());

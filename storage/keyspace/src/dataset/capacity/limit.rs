@@ -152,7 +152,10 @@ impl Limit<'_> {
         let databases = self.dataset.databases.iter();
         databases.fold((0, 0), |(blessed, others), it| {
             let own = it.blessed.len() as u64;
-            (blessed + own, others + self.evictable_keys(it).saturating_sub(own))
+            (
+                blessed + own,
+                others + self.evictable_keys(it).saturating_sub(own),
+            )
         })
     }
 

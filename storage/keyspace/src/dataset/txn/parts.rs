@@ -247,7 +247,10 @@ impl Txn<'_> {
             rest => {
                 records.end();
                 database.write_set.copies.remove(place);
+                // A list that has become small is written anew.
+                database.blessed.survives_deletion = !is_vacant;
                 database.delete_key(&record_key, expire_at_ms, true);
+                database.blessed.survives_deletion = false;
                 if let (Parts::Flat(encoding, value), false) = (&rest, is_vacant) {
                     self.write_new_flat(
                         to,
