@@ -81,6 +81,8 @@ volumePluginDir: /run/plugins
 END
 
 containerd --config /run/containerd.toml &
-tar -c -C oci . | ctr --connect-timeout 2m --namespace k8s.io images import --base-name docker.io/library/tinykv -
+# ctr gives up at once on a socket that does not listen yet.
+timeout 120 sh -c 'until ctr version >/dev/null 2>&1; do sleep 0.2; done'
+tar -c -C oci . | ctr --namespace k8s.io images import --base-name docker.io/library/tinykv -
 kubelet --config /run/kubelet.yaml --kubeconfig "$KUBECONFIG" --node-ip "10.0.0.1$1" --node-labels "topology.kubernetes.io/zone=$2" &
 wait

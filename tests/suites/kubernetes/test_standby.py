@@ -5,10 +5,10 @@ import json
 from release import PACKAGING, Release, until
 
 
-def join(primary: Release, name: str) -> Release:
-    standby = Release(primary.namespace, name)
+def join(primary: Release, site: str) -> Release:
+    standby = Release(primary.namespace, f"tinykv-{site}")
     hosts = [f"{primary.name}-{ordinal}.{primary.name}-nodes.{primary.namespace}.svc" for ordinal in range(3)]
-    standby.values |= {"site": name, "join": hosts, "auth": {"existingSecret": "tinykv"}, "memory": "256Mi", "cpu": "50m"}
+    standby.values |= {"site": site, "join": hosts, "auth": {"existingSecret": "tinykv"}, "memory": "256Mi", "cpu": "50m"}
     standby.secret = primary.secret  # type: ignore[method-assign]
     standby.helm("install", PACKAGING / "helm", "--wait", "-f", "-", stdin=json.dumps(standby.values))
     until("the standby site is ready", lambda: standby.info("standby_status") == ["ok"] * 3)

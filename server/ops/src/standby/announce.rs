@@ -44,7 +44,7 @@ pub(super) async fn run(shared: &Arc<Shared>) -> ! {
 /// The term in which this node leads the Root, and its site, if there is a standby site.
 fn tenure(shared: &Shared) -> Option<(Term, String)> {
     let root = shared.regions.root();
-    let status = root.is_settled_leader().then(|| root.status())?;
+    let status = root.has_leader_duties().then(|| root.status())?;
     // A cut across both sites would stop the writers for too long.
     let members = &status.members;
     (members.has_standby() && !members.is_switching())

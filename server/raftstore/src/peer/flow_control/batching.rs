@@ -3,7 +3,7 @@
 //! Waking a follower for a small entry, and syncing it there, costs more than the entry's work. So a busy leader sends each entry at once
 //! only to the fastest majority. The other voters get one append every `INTERVAL_NS`, or sooner if a commit is overdue. So if a fast
 //! follower stalls, one of these acknowledges first, and takes its place. A slow disk makes entries large anyway, and its syncs vary too much to
-//! rely on one follower.
+//! rely on one follower. The members of a standby site get batches too.
 //!
 //! For Raft, that is only a slow network. A follower agrees in each response, unless its disk is slow, or clients of its node
 //! read or listen.
@@ -131,7 +131,8 @@ impl Peer {
     /// Notes a response to an append of this leader's term. Call it before Raft sees the response.
     pub(crate) fn note_acknowledgement(&mut self, response: &Message, accepts_batches: bool) {
         let (raft, from) = (&self.raft, response.from);
-        if !self.voters().contains(&from) {
+        let is_voter = self.voters().contains(&from);
+        if !is_voter && !self.is_standby(from) {
             return;
         }
         let agrees = accepts_batches && !self.waits_for_slow_disk();
@@ -140,7 +141,7 @@ impl Peer {
         };
         let batching = &mut leader.flow.batching;
         batching.followers.entry(from).or_default().agrees = agrees;
-        if !response.reject && response.index > raft.raft_log.committed {
+        if is_voter && !response.reject && response.index > raft.raft_log.committed {
             batching.fastest.retain(|id| *id != from);
             batching.fastest.push_front(from);
             batching.fastest.truncate(self.roles.voters.len() / 2);
